@@ -80,6 +80,7 @@ use crate::schedule::SCHEDULE_PATTERN;
         description = "Message of the condition Ready."
     )
 )]
+// `purge` is omitted while it is false, and CEL fails on a missing field. So the rule uses `has`.
 #[x_kube(
     validation = Rule::new("self.cluster == oldSelf.cluster && self.store == oldSelf.store").message("spec.cluster and spec.store cannot be changed; create another ImBackup"),
     validation = Rule::new("!has(oldSelf.purge) || !oldSelf.purge || (has(self.purge) && self.purge)").message("spec.purge cannot be undone: files may be gone already")

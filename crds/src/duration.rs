@@ -102,6 +102,8 @@ impl JsonSchema for Duration {
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        // Each field adds `DURATION_PATTERN` and a maximum length itself. `cel_seconds` relies on
+        // that pattern, because `from_str` accepts more, such as `1h2d`.
         json_schema!({"type": "string"})
     }
 }

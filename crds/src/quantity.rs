@@ -16,7 +16,8 @@ const SUFFIXES: [(&str, u64); 10] = [
 /// Maximum number of decimals, as in Kubernetes.
 const DECIMALS_MAX: usize = 3;
 
-/// Sizes that the schema accepts.
+/// Sizes that the schema accepts: a subset of the notation, without signs and exponents. A match
+/// may still exceed `u64`, so callers must handle `None` from [`bytes`].
 pub const SIZE_PATTERN: &str = r"^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$";
 
 /// Parses a quantity and rounds it up to whole bytes. Returns `None` for invalid text and on
@@ -41,7 +42,7 @@ pub fn bytes(text: &str) -> Option<u64> {
     u64::try_from(scaled.checked_mul(u128::from(unit))?.div_ceil(scale)).ok()
 }
 
-/// Formats bytes with the largest suffix that is exact, such as `10Gi`.
+/// Formats bytes with the largest binary suffix that is exact, such as `10Gi`.
 pub fn text(bytes: u64) -> String {
     let exact = ["Pi", "Ti", "Gi", "Mi", "Ki"]
         .into_iter()

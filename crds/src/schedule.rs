@@ -14,6 +14,7 @@ use jiff::tz::TimeZone;
 pub const SCHEDULE_PATTERN: &str = r"^(@[a-z]+|\S+( +\S+){4})$";
 /// Maximum number of local times that a search skips. A change to or from daylight saving time
 /// puts at most an hour of them on the wrong side.
+/// A schedule has at most one time a minute, so that is 60 times, and the rest is a margin.
 const SKIPPED_MAX: usize = 128;
 
 /// A cron expression with its time zone.

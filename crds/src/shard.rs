@@ -1,4 +1,7 @@
 //! `ImShard`: the state of one shard. Only the operator writes it.
+//!
+//! A shard has a range of *slots*, the hash values of ids. A *member* is the Pod and the volumes of
+//! one node. The doc comments of the types become the descriptions in the CRD.
 
 #![expect(clippy::duplicated_attributes, reason = "columns have the same type")]
 

@@ -9,6 +9,8 @@
 //! The operator calls [`validate`] before it uses a spec. Each `check` takes the condition that
 //! must hold. Several conditions compare two `Option`s, and rely on `None` being less than each
 //! `Some`.
+//!
+//! The texts repeat the numbers of `crate::limits`, so change both together.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -50,6 +52,7 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
     let spec = &cluster.spec;
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     check(
+        // The names that are derived from it must fit into the 63 bytes of a DNS label.
         is_label(name) && name.len() <= NAME_BYTES_MAX as usize,
         "metadata.name",
         "must be at most 40 lower-case letters, digits and '-', and begin with a letter",
@@ -130,6 +133,7 @@ fn check_counts(spec: &ImClusterSpec, check: &mut impl FnMut(bool, &'static str,
         "must be odd, from 1 to 7",
     );
     check(
+        // Message ids have 12 bits for the shard, and 0 is the meta group.
         spec.shards
             .is_none_or(|shards| (1..=SHARDS_MAX).contains(&shards)),
         "spec.shards",
@@ -432,6 +436,8 @@ fn check_placement(
             "a rule needs either conversation or user",
         );
         check(
+            // `isolate` gives the slot a shard of its own, which needs no members. `exclusive`
+            // moves all other shards off the members, so it needs some.
             !rule.members.is_empty() || (rule.isolate && !rule.exclusive),
             "spec.placement.rules",
             "a rule needs members, unless it only isolates",
@@ -471,6 +477,7 @@ fn check_console(console: &Console, check: &mut impl FnMut(bool, &'static str, &
         "needs spec.console.url: the identity provider sends people back to this address",
     );
     check(
+        // Both or neither must be set.
         console.oidc.is_some() != console.roles.is_empty(),
         "spec.console.roles",
         "must be set together with spec.console.oidc: a person without a role has no access",
@@ -508,6 +515,8 @@ fn check_push(push: &Push, check: &mut impl FnMut(bool, &'static str, &str)) {
 }
 
 fn check_media(media: &Media, check: &mut impl FnMut(bool, &'static str, &str)) {
+    // The upper limits of the size and of `urlTtl` are those of S3. `orphanTtl` is the time after
+    // which a file that no message refers to is deleted.
     let size = quantity::bytes(&media.max_upload_size);
     check(
         size.is_some_and(|size| (1..=UPLOAD_BYTES_MAX).contains(&size)),

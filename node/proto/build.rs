@@ -138,7 +138,8 @@ fn client_impls(contract: &DescriptorPool) -> Result<String, fmt::Error> {
     Ok(code)
 }
 
-/// Calls `embed!` of src/embedded.rs for the messages of `carillon.v1`, except nested ones.
+/// Calls `embed!` of src/embedded.rs for the messages of `carillon.v1`, except nested ones. It lets
+/// a type of `carillon-codec` have such a message as a field.
 fn embedded_messages(contract: &DescriptorPool) -> String {
     let calls = contract
         .all_messages()
@@ -182,6 +183,7 @@ fn method_macros(contract: &DescriptorPool) -> Result<String, fmt::Error> {
                 _ if method.name() == "Identify" => continue,
                 (false, false) => &mut unary,
                 (false, true) => &mut streaming,
+                // The macros have no list for a stream of requests, such as `Connect` or `Raft`.
                 (true, _) => continue,
             };
             writeln!(

@@ -24,7 +24,8 @@ use crate::watches;
 /// The cause in the API server's error when it rejects a new object because the namespace is being
 /// deleted. Kubernetes then deletes the Pods before the ImCluster, so the operator tries to recreate them.
 const NAMESPACE_TERMINATING: &str = "NamespaceTerminating";
-/// Maximum number of deletions of one kind in one reconciliation.
+/// Maximum number of deletions of one kind in one reconciliation. The deletions run one after the
+/// other, so this bounds its time. The remaining objects wait for a later one.
 const PRUNED_MAX: usize = 64;
 
 #[derive(Debug, thiserror::Error)]
@@ -193,7 +194,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Creates an object, unless the ImCluster has it already.
+    /// Creates an object, unless the ImCluster has it already. It neither changes nor adopts an
+    /// existing one.
     pub async fn create(&self, cluster: &ImCluster, object: &Object) -> Result<(), ApplyError> {
         let failed = |error| ApplyError::new("create", object.kind, &object.name, error);
         let typed: DynamicObject = serde_json::from_value(object.body.clone())
@@ -248,6 +250,8 @@ impl Applier {
             owners.extend(cluster.controller_owner_ref(&()));
         }
         let name = object.name.as_deref().unwrap_or_default();
+        // A merge patch replaces the whole list. `resourceVersion` keeps it from dropping an owner
+        // that was added meanwhile.
         let patch = json!({"metadata": {
             "ownerReferences": owners,
             "resourceVersion": object.resource_version,
@@ -317,7 +321,8 @@ pub async fn merge(
     Ok(())
 }
 
-/// Deletes exactly this object. An object that no longer exists counts as deleted.
+/// Deletes exactly this object. An object that no longer exists counts as deleted. Without
+/// `grace_s`, the object's own grace period applies.
 pub async fn delete(
     client: &Client,
     namespace: &str,

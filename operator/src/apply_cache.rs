@@ -19,7 +19,7 @@ use rand::Rng as _;
 use crate::cluster::Credentials;
 use crate::placement::RepairTimer;
 
-/// Time after which all objects are applied again. It varies between ImClusters. Watches
+/// Time after which all objects are applied again. It is random, to spread the load. Watches
 /// report most external changes at once, and certificates are due a month before they expire, so
 /// hours are enough.
 const APPLY_AGAIN_AFTER: Range<Duration> =
@@ -58,14 +58,17 @@ pub(crate) struct ApplyCache {
     /// Whether an object was changed or deleted externally since it was applied.
     pub dirty: bool,
     /// UID of an ImCluster whose namespace is being deleted.
+    /// The reconciler skips it. The UID tells it from a later ImCluster of the same name.
     pub in_terminating_namespace: Option<String>,
     /// UID and generation of the ImCluster for which all owner references were set.
+    /// Secrets have no cache, so this limits their reads to one for each generation of the spec.
     pub owners_match: Option<(String, i64)>,
     /// Hashes of the versions of claims whose labels and annotations were compared with the spec.
     pub checked_claims: BTreeSet<String>,
     /// The revision that last passed the preflight, and when.
     pub preflight_passed: Option<(Revision, Instant)>,
     /// The revision whose preflight Pod the API server has rejected.
+    /// Its rollout continues without that Pod, unless a restore in place needs the check.
     pub preflight_pod_rejected: Option<Revision>,
     /// The earliest point in time of the log archive.
     pub archived_since: Option<Timestamp>,

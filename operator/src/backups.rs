@@ -130,7 +130,8 @@ fn is_restoring(cluster: &ImCluster, store: &str, stored: &str) -> bool {
         Some(backup) => backup == stored,
         None => restore.store.trim_end_matches('/') == store.trim_end_matches('/'),
     };
-    // A hibernated cluster is Ready, even if its restore must continue when it wakes.
+    // A hibernated cluster, whose Pods are all stopped, is Ready, even if its restore must
+    // continue when it wakes.
     let is_done = |restore: &Restore| {
         let status = cluster.status.as_ref();
         let id = status.and_then(|status| status.cluster_id.as_ref());
@@ -155,6 +156,8 @@ impl Backups {
         let task = async move {
             let log = |error: &_| tracing::warn!(%error, "backup attempt failed");
             let result = this.attempt(&backup).await;
+            // `Ok` also means that the backup waits. For one that has ended, the next run stops at
+            // the check above.
             result.inspect_err(log).ok().map(|()| TURN_POLL)
         };
         Some(Box::pin(task.instrument(span)))
@@ -220,6 +223,8 @@ impl Backups {
                 return self.update_status(&mut backup, status).await;
             }
             Err(error) => {
+                // No retry can solve these. Other errors fail the backup only after `STALL_MAX`
+                // without progress.
                 let is_final = matches!(
                     error,
                     BackupError::Admin(AdminError::Rejected(_))
@@ -287,6 +292,7 @@ impl Backups {
             self.update_status(backup, status).await?;
             let store = backup.spec.store.clone();
             let call = admin.verify_backup(&store, &done.cluster_id, &done.name);
+            // `None`: a verification reports no progress.
             problem = self.while_wanted(backup, call, None).await?;
             // It reaches the status only if there is no problem.
             done.verified_at_ms = Timestamp::now().as_millisecond();

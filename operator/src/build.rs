@@ -84,13 +84,15 @@ pub const NODE_POOL_ANNOTATION: &str = "carillon.dev/node-pool";
 pub const STORAGE_CLASS_ANNOTATION: &str = "carillon.dev/storage-class";
 /// On a claim: the keys of its labels and annotations that come from `spec.storage`, as JSON.
 pub const SPEC_KEYS_ANNOTATION: &str = "carillon.dev/spec-keys";
-/// On a Pod: it may run only in a place that no other member has.
+/// On a Pod: it may run only in a place that no other member has. A *place* is a Kubernetes node or
+/// a zone. The operator sets this when it moves a member to spread the members better.
 pub const NEW_PLACE_ANNOTATION: &str = "carillon.dev/new-place";
 /// On a Pod: the set of its volumes, if a restore in place has created that.
 pub const RESTORE_ANNOTATION: &str = "carillon.dev/volume-set";
 /// On a claim of a restore in place: the ID of the cluster that the restore replaces.
 pub const REPLACES_ANNOTATION: &str = "carillon.dev/replaces-cluster";
-/// On a claim: the operator creates no further Pod for it.
+/// On a claim: the operator creates no further Pod for it. The mark precedes the removal of the
+/// member's node, and tells later plans that the member leaves.
 pub const RELEASED_ANNOTATION: &str = "carillon.dev/released";
 /// On a Pod: the spec that it was built from, as JSON.
 pub const SPEC_ANNOTATION: &str = "carillon.dev/spec";
@@ -140,7 +142,8 @@ impl Context<'_> {
         })
     }
 
-    /// Selector for the Pods of all members.
+    /// Selector for the Pods of all members. A preflight Pod has only the first of these labels,
+    /// so Services and the disruption budget do not select it. `status.rs` repeats both labels.
     pub fn selector(&self) -> Value {
         json!({CLUSTER_LABEL: self.name, "app.kubernetes.io/name": "carillon"})
     }

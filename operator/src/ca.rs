@@ -93,7 +93,8 @@ impl CaState {
     }
 
     /// The state of a cluster whose members trust `bundle` and whose CA key is lost. A rotation to
-    /// `next` starts. No certificate can be issued until it is complete.
+    /// `next` starts. No certificate can be issued until [`CaState::switch`]. Returns `None` if
+    /// `bundle` has no certificate.
     fn recovered(bundle: &str, next: CertificateAuthority, now_s: u64) -> Option<CaState> {
         let trusted = tls::blocks(bundle);
         let lost = CertificateAuthority {
@@ -117,7 +118,8 @@ impl CaState {
 
     /// Returns the state to continue with, and whether it must be written. This is the stored
     /// state, unless it is missing, or belongs to a foreign CA that members do not trust. `trusted`
-    /// is the last bundle of the members. `wanted` creates the desired CA.
+    /// is the last bundle of the members. `wanted` creates the desired CA. `kept` is the state in
+    /// the Secret. `trusted` is `None` if the members have no bundle.
     pub fn resumed<E>(
         kept: Option<CaState>,
         trusted: Option<&str>,
@@ -266,7 +268,8 @@ impl CaState {
         self.normalize_bundle();
     }
 
-    /// Puts the CAs in use first in the bundle, and removes duplicates.
+    /// Puts the CAs in use first in the bundle, and removes duplicates. [`CaState::resumed`] relies
+    /// on the order: the first certificate of the members' bundle tells it which CA has issued.
     fn normalize_bundle(&mut self) {
         let mut all: Vec<String> = Vec::new();
         let current = self.current();

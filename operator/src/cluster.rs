@@ -125,6 +125,8 @@ pub trait Admin: Send + Sync {
 
     fn clear_canary(&self) -> impl Future<Output = Result<(), AdminError>> + Send;
 
+    /// Removes a node permanently. The cluster rejects that unless the node is decommissioned or
+    /// lost, and has no replicas.
     fn remove_node(&self, node: NodeId) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Promotes a standby, demotes a primary, or cancels either.
@@ -154,6 +156,8 @@ pub trait Admin: Send + Sync {
 pub trait Connect: Send + Sync + 'static {
     type Admin: Admin;
 
+    /// Connects to the first member that answers and knows its cluster. The attempts start in the
+    /// order of `endpoints` and overlap, because many members may be unreachable.
     fn connect(
         &self,
         endpoints: &[Endpoint],

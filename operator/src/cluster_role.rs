@@ -13,12 +13,13 @@ use k8s_openapi::jiff::Timestamp;
 
 use crate::cluster::ClusterReport;
 
-/// Seconds for which the progress of a standby stays in the status. It changes with each
-/// checkpoint, and each write causes another poll.
+/// Seconds for which the progress of a standby stays in the status. A longer time saves writes
+/// of the status, and shows an older lag.
 const PROGRESS_AGE_S_MAX: i64 = 60;
 
 /// Returns the role and the progress of a standby. Both stay while the cluster does not answer,
 /// except for an old lag.
+/// That is removed after [`PROGRESS_AGE_S_MAX`], because the real lag may have grown since.
 pub fn for_status(
     report: Option<&ClusterReport>,
     before: &ImClusterStatus,

@@ -34,6 +34,7 @@ const RECONCILE_TIMEOUT: Duration = Duration::from_secs(90);
 /// A soft limit still lets each namespace run one, because a backup may take hours.
 const BACKUPS_LIMIT: Limit = Limit::Soft(32);
 /// Number of clusters whose backups are compared with their stores at a time.
+/// Such a *check* finds complete backups that their store has lost.
 const CHECKS_LIMIT: Limit = Limit::Soft(8);
 /// Maximum number of schedules, and of Pods without a zone, that are handled at a time.
 const SMALL_TASKS_LIMIT: Limit = Limit::Hard(4);
@@ -145,6 +146,10 @@ impl<C: Connect> Controller<C> {
         };
         let caches = start_caches(&watches, scope, client, &queues);
         telemetry.export(caches.clone());
+
+        // The other objects of a cluster have no cache. `known` has the versions that the operator
+        // has applied, so only external changes are reported. `mark_dirty` makes the next
+        // reconciliation check all objects of that cluster.
         for kind in WATCHED {
             let (api, known) = (scope.of_kind(client, kind), reconciler.known());
             let (reconciler, queues) = (reconciler.clone(), queues.clone());

@@ -76,6 +76,7 @@ impl Discovery {
     }
 
     /// Makes the next call ask the API server again.
+    /// The reconciler calls it when the result of an apply contradicts the cached answer.
     pub async fn invalidate(&self) {
         self.answer.lock().await.asked = None;
     }

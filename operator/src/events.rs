@@ -4,6 +4,9 @@
 //! The reconciler publishes one after each step of its plan, and for warnings. The recorder merges
 //! similar events and ignores their notes for that. So `publish` puts what must keep them apart
 //! into the field `action`.
+//!
+//! A *member* is a Pod with its volumes, and a *node* is its identity in the Carillon cluster. The
+//! *canary* is the member that gets a change first.
 
 use carillon_crds::ImCluster;
 use carillon_operator_plan::{MemberName, NodeState, RoleChange, Step, Volume};
@@ -16,6 +19,7 @@ use crate::build::FIELD_MANAGER;
 
 /// Maximum length of a note in bytes. The API server rejects longer ones.
 const NOTE_BYTES_MAX: usize = 1_000;
+/// The same for the field `action`. So normal events merge if their notes differ only after that.
 const ACTION_BYTES_MAX: usize = 128;
 
 #[derive(Clone)]

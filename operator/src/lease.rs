@@ -22,6 +22,7 @@ use kube::api::PostParams;
 use kube::{Api, Client};
 use tokio_util::sync::CancellationToken;
 
+/// Time limit of one attempt, so that a request that hangs does not prevent the next one.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const NAME: &str = "carillon-operator";
 
@@ -48,7 +49,8 @@ impl LeaseDuration {
         self.whole() * 2 / 3
     }
 
-    /// Time between two attempts to take or renew the Lease.
+    /// Time between two attempts to take or renew the Lease. Several fit before the renew deadline,
+    /// so one failure does not end the leadership.
     fn retry_period(self) -> Duration {
         self.whole() / 5
     }
@@ -70,7 +72,7 @@ impl Leadership {
         *self.until.lock().unwrap_or_else(|held| held.into_inner()) = until;
     }
 
-    /// A leadership for one year, for tests and for a single operator.
+    /// A leadership for one year, without a Lease. The operator itself always uses an [`Election`].
     pub fn always() -> Leadership {
         let leadership = Leadership::default();
         leadership.set(Some(Instant::now() + Duration::from_secs(365 * 86_400)));
@@ -80,6 +82,7 @@ impl Leadership {
 
 pub struct Election {
     leases: Api<Lease>,
+    /// Must differ between operators: each takes a Lease with its identity for its own.
     identity: String,
     duration: LeaseDuration,
     leadership: Leadership,
@@ -156,6 +159,7 @@ impl Election {
             }
         }
         if self.leadership.leads() {
+            // Writes stop first, because another operator may take a released Lease at once.
             self.leadership.set(None);
             if let Err(error) = self.release().await {
                 tracing::warn!(%error, "cannot release Lease");

@@ -45,6 +45,8 @@ pub fn operator_changes(
         };
         Some(pod::revision(&context, &config::files(&context).ok()?))
     };
+    // Each revision comes with its spec and its image. The old image is ignored on purpose, so that
+    // a new default image counts as a change of the operator.
     let others = kubernetes.specs.iter();
     let others = others.filter(|(revision, _)| *revision != desired);
     let same = others.filter(|(_, (spec, _))| rebuilt(spec).as_ref() == Some(desired));
@@ -60,8 +62,8 @@ fn is_open(window: &MaintenanceWindow, now: Timestamp) -> bool {
     })
 }
 
-/// The clusters that roll out a change of the operator now. A new leader starts without any, so a
-/// rollout may pause between two members.
+/// The clusters that roll out a change of the operator now. The set is only in memory. An operator
+/// that becomes the leader starts without any, so a rollout may pause between two members.
 pub struct Rollouts {
     running: Mutex<BTreeSet<Key>>,
     running_max: usize,
@@ -109,11 +111,13 @@ impl Rollouts {
     }
 
     /// Whether the rollout of a cluster has started, and not ended.
+    /// An unreachable cluster may continue its rollout, but must not start one.
     pub fn has_turn(&self, key: &Key) -> bool {
         self.running().contains(key)
     }
 
-    /// Records that a cluster has nothing to roll out.
+    /// Frees the turn of a cluster whose rollout is complete, paused, or has failed its preflight.
+    /// A rollout that has broken its cluster keeps the turn, because it may break others, too.
     pub fn end(&self, key: &Key) {
         self.running().remove(key);
     }

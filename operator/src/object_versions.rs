@@ -39,6 +39,8 @@ fn fingerprint(meta: &ObjectMeta) -> String {
         Some(generation) => json!(generation),
         None => json!(meta.resource_version),
     };
+    // A generation does not count changes of the metadata, so the hash includes these fields. The
+    // UID tells a recreated object, whose generation starts again, from the old one.
     let (labels, owners) = (&meta.labels, &meta.owner_references);
     let all = json!([meta.uid, version, labels, meta.annotations, owners]);
     crate::build::hash(all.to_string().as_bytes())
@@ -97,6 +99,8 @@ impl ObjectVersions {
 
     /// Records the complete list of a restarted watch. Returns the ImClusters of objects that
     /// no longer exist.
+    /// `there` has the namespace and the name of each listed object. A watch misses deletions while
+    /// it is down.
     pub fn listed(&self, kind: Kind, there: &BTreeSet<(String, String)>) -> BTreeSet<Key> {
         let mut gone = BTreeSet::new();
         self.entries().retain(|(plural, namespace, name), entry| {

@@ -5,6 +5,7 @@
 //! *host* is a Kubernetes node. A restore in place creates a second *set* of volumes; the members
 //! use the *active* one. A *preflight* Pod only checks a new spec. A *revision* is a hash of a
 //! Pod's settings. A claim is *superseded* if the spec asks for another storage class or node pool.
+//! A member's second, *warm* volume has rarely read data. A *released* claim gets no further Pod.
 //!
 //! A node that cannot start has no API. So the operator parses the end of its log, which Kubernetes
 //! keeps as the termination message.
@@ -478,6 +479,7 @@ pub fn parse_pod(pod: &Pod) -> plan::Pod {
         bootstraps: annotations
             .get(START_ANNOTATION)
             .is_some_and(|start| start == "bootstrap"),
+        // A sealed Pod has the ID of the cluster, so its node creates no other one.
         is_sealed: annotations.contains_key(CLUSTER_ID_ANNOTATION),
         // A node passes its startup probe only with data. Then its earlier exit says nothing.
         lacks_data: ready.is_none()
@@ -485,6 +487,7 @@ pub fn parse_pod(pod: &Pod) -> plan::Pod {
                 .filter(|container| container.started != Some(true))
                 .and_then(last_error)
                 .is_some_and(|words| words.starts_with(NO_DATA)),
+        // The Pod repairs the spread of the members, and may not use the place of another one.
         needs_new_place: annotations.contains_key(NEW_PLACE_ANNOTATION),
         ended: matches!(phase, "Succeeded" | "Failed"),
         started: state.is_some_and(|state| state.running.is_some()),
@@ -498,6 +501,7 @@ pub fn parse_pod(pod: &Pod) -> plan::Pod {
         restarts: container
             .map(|container| u32::try_from(container.restart_count).unwrap_or_default())
             .unwrap_or_default(),
+        // The first cause counts: no host, then the node's own container, then any other one.
         trouble: scheduling_trouble(pod)
             .or_else(|| container.and_then(node_container_trouble))
             .or_else(|| other_containers_trouble(pod)),

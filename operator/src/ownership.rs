@@ -1,12 +1,12 @@
 //! Decides which objects belong to an ImCluster, and which of them it must own. Pure.
 //!
+//! The operator has no finalizer: the garbage collector of Kubernetes deletes what an
+//! ImCluster owns (decision 0057).
+//!
 //! So the operator implements `spec.deletionPolicy` by setting owner references in advance. With
 //! `Retain`, claims and the keys that belong to their data have no owner, and outlive the
 //! ImCluster. A new ImCluster of the same name finds them by their labels. A *member* is a Pod with
 //! its claims.
-//!
-//! The operator has no finalizer: the garbage collector of Kubernetes deletes what an
-//! ImCluster owns (decision 0057).
 
 use carillon_crds::ImCluster;
 use carillon_operator_plan::MemberName;
@@ -67,7 +67,8 @@ pub fn of(cluster: &ImCluster, object: &ObjectMeta) -> Ownership {
     }
 }
 
-/// Returns the member of a Pod or a claim. A copy has the member's labels, but not its name.
+/// Returns the member of a Pod or a claim. A user's copy of one has the member's labels, but not
+/// its name. It gives `None`, so the operator never adopts it.
 pub fn member(cluster: &str, kind: Kind, object: &ObjectMeta) -> Option<MemberName> {
     let (labels, name) = (object.labels.as_ref()?, object.name.as_ref()?);
     let member = MemberName::parse(cluster, labels.get(MEMBER_LABEL)?)?;
@@ -101,6 +102,7 @@ pub fn change(cluster: &ImCluster, kind: Kind, object: &ObjectMeta) -> Option<Ow
         SECRET if object.name == Some(names::ca(&name)) => owns_ca(cluster),
         // The browser subscriptions on the volumes work only with this key for Web Push.
         SECRET if object.name == Some(names::vapid(&name)) => owns_volumes(cluster),
+        // These keys sign only the console's sessions, so retained volumes do not need them.
         SECRET if object.name == Some(names::session_keys(&name)) => true,
         // Pods are always owned, and claims by the policy. Any other object needs no change.
         _ => member(&name, kind, object).map(|_| kind == POD || owns_volumes(cluster))?,

@@ -25,11 +25,12 @@ use crate::observe::is_ready;
 
 /// Time for the scheduler, or for an autoscaler, to find a better place for a member.
 const REPAIR_WAIT_MAX: Duration = Duration::from_secs(300);
-/// Time until the next attempt if there was none.
+/// Time until the next attempt if no place was found. Each attempt creates a member in vain.
 const REPAIR_AGAIN_AFTER: Duration = Duration::from_secs(6 * 3_600);
 
 /// Counts the Kubernetes nodes and zones that may run members, up to the replication factor. Only
-/// the scheduler knows whether they have the capacity.
+/// the scheduler knows whether they have the capacity. A shard has no more replicas than that
+/// factor, so it cannot use further places.
 pub fn places(spec: &ImClusterSpec, hosts: &[Arc<Node>]) -> Places {
     let template = &spec.pod_template;
     let affinity = template.affinity.as_ref().map(Affinity::deserialize);
@@ -115,6 +116,8 @@ pub fn require_new_place(
     observed: &ObservedState,
     pod: &mut Value,
 ) {
+    // A member has data once its volume belongs to a node of the cluster. Only such members
+    // count as taking a place.
     let others = members.all.iter().filter(|member| member.has_data());
     let (field, rules): (_, Vec<Value>) = match members.repair() {
         Some(MoveReason::SharedZone) => {
@@ -138,8 +141,10 @@ pub fn require_new_place(
         Some(MoveReason::Superseded) | None => return,
     };
 
-    // A Kubernetes node must match only one of the terms, so each term gets the rules.
+    // The planner reads this annotation as `needs_new_place`.
     pod["metadata"]["annotations"][NEW_PLACE_ANNOTATION] = json!("true");
+
+    // One matching term is enough for the scheduler, so each term gets the rules.
     let affinity = &mut pod["spec"]["affinity"]["nodeAffinity"];
     let terms =
         &mut affinity["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"];
@@ -153,6 +158,7 @@ pub fn require_new_place(
 }
 
 /// Postpones the repair of a cluster's spread if its new member finds no place.
+/// It is only in memory, so a restarted operator attempts the repair again.
 #[derive(Debug, Default)]
 pub struct RepairTimer {
     waits_since: Option<Instant>,
@@ -166,6 +172,8 @@ impl RepairTimer {
     }
 
     /// Records the state of the members. Returns true if that postpones the repair.
+    /// `nodes` is the desired number of members. The member that moves away counts as leaving, so
+    /// too few staying ones have a place until its replacement is scheduled.
     pub fn observe(&mut self, members: &Members<'_>, nodes: u32, now: Instant) -> bool {
         let is_placed = |member: &&Member<'_>| {
             member.has_data() || member.pod.is_some_and(|pod| pod.host.is_some())

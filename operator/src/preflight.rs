@@ -30,7 +30,8 @@ const NODE_IS_FULL: [&str; 3] = [
     "Insufficient",
 ];
 
-/// Maximum age of the check of a backup when a restore in place begins, in seconds.
+/// Maximum age of the check of a backup when a restore in place begins, in seconds. A higher value
+/// saves checks, but leaves more time in which the backup may be deleted or damaged.
 const BACKUP_CHECK_AGE_S_MAX: u64 = 300;
 
 /// Why the Pods of a spec could not start. The text says what to change.
@@ -175,6 +176,7 @@ pub async fn check(
     files: &NodeFiles,
     outdated: Option<&MemberName>,
 ) -> Result<(), PreflightError> {
+    // Without an outdated member, the Pod is built only to find the names of its Secrets.
     let first = MemberName::new(context.name, 0);
     let member = outdated.unwrap_or(&first);
     let pod: Pod = serde_json::from_value(pod::pod(context, files, member, &Start::Join).body)
@@ -220,6 +222,7 @@ pub async fn check(
 }
 
 /// Returns the result of a preflight Pod. With `may_skip`, a Pod that finds no capacity passes.
+/// A restore in place cannot be undone, so the caller never sets `may_skip` for it.
 pub fn result(pod: &Pod, may_skip: bool) -> Preflight {
     let container = observe::node_container(pod);
     let exit = container.and_then(|container| container.state.as_ref()?.terminated.as_ref());

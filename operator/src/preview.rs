@@ -98,6 +98,7 @@ fn observed(kubernetes: &Kubernetes, report: &ClusterReport, now_s: u64) -> Obse
     let hosts = report.cluster.nodes.iter().filter_map(|node| {
         let pod = kubernetes.pods.get(node.member.as_ref()?)?;
         let host = Host {
+            // The pair has the node's release and its zone.
             zone: report.nodes.get(&node.id)?.1.clone(),
             ready: node.up,
             out_of_service: false,
@@ -171,6 +172,8 @@ impl Preview {
         let removed: Vec<_> = members.leaving().collect();
         let (replaced, kept): (Vec<_>, Vec<_>) =
             members.staying().partition(|member| member.is_superseded());
+        // Each Pod records the spec that it was built from. Without a readable one, its member is
+        // not listed.
         let restarted = kept.iter().filter_map(|member| {
             let (spec, _) = kubernetes.specs.get(&member.pod?.revision)?;
             let causes = restart_causes(cluster, &serde_json::from_str(spec).ok()?)?;
@@ -209,6 +212,7 @@ impl Preview {
         desired.placement.rule_members = rule_members;
         Ok(Preview {
             restores: observed.awaits_restore,
+            // The remaining joining members are the successors of the replaced ones.
             added: joining[..missing.saturating_sub(replaced.len())].to_vec(),
             removed: names(&removed),
             replaced: names(&replaced),
@@ -217,6 +221,8 @@ impl Preview {
             leaving_nodes: leaving.filter_map(|member| Some(member.node?.id)).collect(),
             joining,
             new_zones,
+            // `damp` raises the number of nodes while a scale-in waits. It gets a copy, because the
+            // preview shows the final state.
             scale_in_wait: scaling::damp(cluster, &observed, &mut desired.clone()).wait,
             role_change: role_change(&desired, &observed)?,
             desired,

@@ -49,6 +49,7 @@ fn mismatches(problems: &[proto::Problem]) -> BTreeMap<NodeId, Mismatch> {
                 short(&text),
                 short(&problem.runbook)
             )),
+            // The node has another store, but does not write to it yet.
             (StoreMismatch, _) => Mismatch::Pending(short(&text)),
             _ => continue,
         };

@@ -124,6 +124,7 @@ fn parse_digest(text: &str) -> Result<(String, String), &'static str> {
 }
 
 /// Runs the operator until it receives SIGTERM.
+/// The box keeps the code of the future in this crate, so the binary does not compile it again.
 pub fn run(options: Options) -> BoxFuture<'static, anyhow::Result<()>> {
     Box::pin(run_until_signal(options))
 }

@@ -71,7 +71,8 @@ impl Queue {
             touched: false,
         });
         entry.touched |= entry.running;
-        // A change after a failure is tried at once, without the back-off.
+        // A change after a failure is tried after `GATHER`, without the back-off. Further changes
+        // never postpone a reconciliation.
         entry.due = entry.due.min(due);
     }
 
@@ -98,6 +99,7 @@ impl Queue {
     /// comes first.
     pub fn take(&mut self, now: Instant, free_slots: usize) -> Option<Key> {
         let due = self.waiting(free_slots).filter(|(_, due, _)| *due <= now);
+        // The tuples compare by slots, then by due time, then by key.
         let key = due.min().map(|(_, _, key)| key.clone())?;
         let entry = self.entries.get_mut(&key)?;
         (entry.running, entry.touched) = (true, false);
@@ -136,6 +138,8 @@ impl Queue {
         };
     }
 
+    /// Removes a resource. No reconciliation of it may run: its slot would count as free, and a
+    /// later `touch` could start a second one.
     pub fn remove(&mut self, key: &Key) {
         self.entries.remove(key);
     }

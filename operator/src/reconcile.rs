@@ -466,6 +466,9 @@ impl<C: Connect> Reconciler<C> {
         } = inputs.observation;
 
         let mut planned = plan(desired, observed);
+
+        // The first plan only shows whether there is work. Its steps never run without the
+        // preflight, unless they stop the cluster for a hibernation.
         if !planned.is_empty() && !desired.paused && !desired.stops(observed) {
             // An invalid spec may be an attempt to withdraw the rollout or the restore, so it stops both.
             let members = Members::of(desired, observed);
@@ -565,6 +568,8 @@ impl<C: Connect> Reconciler<C> {
 
         // Steps are removed from a copy, because the status reports the whole plan.
         let mut planned = planned.clone();
+
+        // A restore in place has two sets of volumes. The active one is that which the members use.
         let set = &observation.kubernetes.selection.active;
         let conflict = self
             .skip_conflicting_members(context, files, set, &mut planned)
@@ -573,6 +578,7 @@ impl<C: Connect> Reconciler<C> {
         let is_new = members.is_empty();
         members.extend(planned.created_pods());
         // Members that are skipped here stay in `members` and get certificates: the preflight Pod needs one.
+        // They are those whose object stores have not passed the preflight.
         steps::skip_unchecked_members(context.cluster, (desired, observation), &mut planned);
         let members: Vec<MemberName> = members.into_iter().collect();
 
@@ -609,6 +615,9 @@ impl<C: Connect> Reconciler<C> {
             // Members that have their certificates can still be repaired.
             Err(error) if error.is_name_conflict() || error.is_of_provided_ca() => {
                 let pods = &observation.observed.pods;
+
+                // But the operator may be unable to create a replacement, so it stops no running
+                // member.
                 let has_ended = |member: &_| pods.get(member).is_some_and(|pod| pod.ended);
                 owners::skip_disruptions(&mut planned, has_ended);
             }
@@ -620,6 +629,8 @@ impl<C: Connect> Reconciler<C> {
             Err(_) => return result,
         }
 
+        // This precedes the steps. Otherwise the zone of a leaving Pod would count as taken when
+        // its successor is scheduled.
         self.label_leaving_pods(context, desired, observation)
             .await?;
         let executed = self.execute(context.cluster, desired, &planned, observation, cache);

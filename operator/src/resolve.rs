@@ -177,6 +177,10 @@ fn placement(context: &Context<'_>) -> Placement {
 
 /// Returns the desired state as the spec gives it. `tolerated`, `places` and `preflight` do not come from
 /// the spec. They get neutral values here, and the reconciler sets them.
+///
+/// A *revision* identifies what a Pod runs. `tolerated` has those that an earlier operator built
+/// for the same spec, and `rolled_out` the last ones that all members ran. `places` counts the
+/// Kubernetes nodes and zones that may run members.
 pub fn desired(
     context: &Context<'_>,
     files: &NodeFiles,
@@ -239,6 +243,8 @@ pub fn desired(
         role: twin!(spec.role, carillon_crds::cluster::Role => Role {
             Primary, Standby, PrimaryByFailover,
         }),
+
+        // `None` until the cluster has answered for the first time, which sets `role`.
         was_standby: status.and_then(|status| status.role.map(|_| status.was_standby)),
         unsupported_upgrade: unsupported_upgrade.or_else(|| files.unsupported_field.clone()),
         preflight: Preflight::Passed,

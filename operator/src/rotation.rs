@@ -70,7 +70,8 @@ pub enum TrustCheck {
     ShowsIssuing,
 }
 
-/// `Ok` for yes, or the reason for no.
+/// `Ok` for yes, or the reason for no. A member that is absent blocks nothing. The caller omits
+/// those that can get a certificate only after the switch, because the issuing CA's key is lost.
 pub type Answers = BTreeMap<MemberName, Result<(), String>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -28,7 +28,10 @@ pub fn damp(cluster: &ImCluster, observed: &ObservedState, desired: &mut Desired
     let status = cluster.status.as_ref();
     let before = status.and_then(|status| status.scaling.as_ref());
     let before = before.map_or(Scaling::steady(requested), from_status);
+    // The states are `Steady`, `ScaledIn` (within the window), `Flapping` (risen again since), and
+    // `Waiting` (lowered once more).
     let scaling = before.next(requested, window_s, observed.now_s);
+    // A wait keeps the members that exist, up to `scaling.target`, and adds none above the spec.
     desired.nodes = scaling.nodes(requested, observed);
     // A paused or hibernated cluster does not scale in any case, so it reports no wait.
     let waits = desired.nodes > requested && !desired.paused && !desired.hibernated;

@@ -4,6 +4,9 @@
 //! certificate of a member or of the operator. Each leaf Secret also has the *bundle*: all CAs to
 //! trust. A CA is either the operator's *own*, or *given* by the user in `spec.tls.secret`.
 //!
+//! A rotation replaces the *issuing* CA, which signs the leaves, by the *next* one. It first adds
+//! the next CA to all bundles, then switches, and at last removes the old CA.
+//!
 //! The CA Secret is created once, and replaced only if it has not changed since it was read. So if
 //! two operators change it at the same time, one fails and reads it again. All other Secrets are
 //! applied.
@@ -105,6 +108,7 @@ impl<'a> Secrets<'a> {
         let name = names::ca(self.context.name);
 
         // The operator's own certificate is stored with the bundle that the members last got.
+        // So it shows which CAs they trust, also if the CA Secret was deleted or replaced.
         let witness = self.read(&names::admin_tls(self.context.name)).await?;
         let witness = witness.filter(|found| found.ours && found.leaf.is_some());
         let trusted = witness.map(|found| found.bundle);
@@ -331,6 +335,7 @@ impl<'a> Secrets<'a> {
         let made = match rotation::leaf(leaf, issuing.can_issue()) {
             LeafStep::Keep => return Ok(known),
             LeafStep::Wait => return Ok(None),
+            // The certificate stays, and only the bundle or the owner of its Secret changes.
             LeafStep::Write => known,
             LeafStep::Issue => {
                 renewed.push(name.clone());
@@ -344,8 +349,8 @@ impl<'a> Secrets<'a> {
         Ok(made)
     }
 
-    /// Returns credentials for a check. A member completes the handshake with them only if the
-    /// answer is yes.
+    /// Returns credentials that test whether a member trusts the next CA, or presents a certificate
+    /// of the issuing one. The member completes the handshake with them only if it does.
     pub fn proof(
         &self,
         ca_secret: &CaSecret,

@@ -52,7 +52,7 @@ fn status(shard: &ShardReport, before: Option<&ImShardStatus>) -> ImShardStatus 
     let is_close = |size: &&String| {
         quantity::bytes(size).is_some_and(|bytes| {
             let change_max = (bytes / SIZE_PARTS).max(SIZE_CHANGE_BYTES_MIN);
-            // No replica of an unavailable shard may have answered.
+            // The size of an unavailable shard may be missing, if none of its replicas has answered.
             shard.status.state == ShardState::Unavailable
                 || bytes.abs_diff(shard.size_bytes) <= change_max
         })
@@ -112,6 +112,8 @@ pub fn changes(
     }
 
     // The remaining objects are of shards that no longer exist, such as after a merge.
+    // A foreign one belongs to something else and stays. One that has only our labels is deleted,
+    // too.
     let merged = stored.into_iter().filter(|(_, shard)| {
         !matches!(
             ownership::of(context.cluster, &shard.metadata),

@@ -19,6 +19,7 @@ use kube::Client;
 use tonic::codegen::Service;
 
 /// Keys whose values contain objects or their metadata. The limits apply to each field in them.
+/// A list has its objects in `items`, and an event of a watch has one in `object`.
 const ENVELOPES: [&[u8]; 3] = [b"\"items\"", b"\"object\"", b"\"metadata\""];
 /// Maximum number of JSON values in a field.
 const VALUES_MAX: usize = 4_096;
@@ -92,6 +93,8 @@ impl Field {
     fn filter(&mut self, chunk: &[u8]) -> Vec<u8> {
         let mut output = Vec::new();
         for &byte in chunk {
+            // Outside of a field, only a quote begins one. So the brackets of an envelope pass
+            // through, and `depth` counts only those within the field.
             let has_begun = !self.text.is_empty() || byte == b'"';
             if has_begun && !self.ends_at(byte) {
                 self.push(byte);

@@ -3,6 +3,7 @@
 //! A mistake in a spec must not stop the repair of a running cluster. The *preflight* checks that
 //! Pods of a spec can start, and tries its new object stores. A *restore in place* replaces all
 //! data with a backup; `observed.replacing` is set while it runs.
+//! A *hibernated* cluster keeps its volumes, and has no Pods.
 //!
 //! The status has two earlier specs, so that they outlive the operator and all Pods:
 //! * The *last valid* spec replaces an invalid one.
@@ -44,7 +45,7 @@ fn count_values(value: &Value) -> usize {
 }
 
 fn small_json<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    // `size_limits` has replaced a very large spec with null.
+    // The filter of the API client, `size_limits`, has replaced a very large spec with null.
     let spec = Option::<Value>::deserialize(deserializer)?;
     let spec = spec.filter(|spec| count_values(spec) <= SPEC_VALUES_MAX);
     let text = spec.map(|spec| spec.to_string());
@@ -177,6 +178,8 @@ pub fn next_good(
     }
     let mut pods = observed.pods.values();
     let runs = pods.any(|pod| {
+        // A revision is a hash of a Pod's settings. A tolerated one stands for the same spec, but
+        // an earlier operator has built its Pod.
         let matches = pod.revision == desired.revision || desired.tolerated.contains(&pod.revision);
         matches && pod.ready_since_s.is_some()
     });

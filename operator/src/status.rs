@@ -43,7 +43,9 @@ use crate::observe::Kubernetes;
 use crate::problems::{self, Diagnosis};
 use crate::resolve::Target;
 
-/// The reasons of `Ready` that end only when a user acts.
+/// The reasons of `Ready` that end only when a user acts. They set the condition `Stalled`.
+/// Each is the reason of a [`Failure`], or the name of a [`BlockerKind`]. The compiler does not
+/// check these names, so a renamed variant must be renamed here, too.
 const STALLING: &[&str] = &[
     "InvalidSpec",
     INVALID_PLACEMENT,
@@ -241,6 +243,7 @@ fn member_statuses(
 }
 
 fn member_status(facts: &Facts<'_>, member: &Member<'_>) -> MemberStatus {
+    // The release and the zone, as the cluster reports them for this node.
     let known = facts
         .cluster
         .zip(member.node)
@@ -377,6 +380,7 @@ fn ready(facts: &Facts<'_>) -> ConditionState {
     if let Some(failure) = &facts.failure {
         return condition_state("Ready", false, failure.reason, failure.message.clone());
     }
+    // A read-only cluster can match its spec. It is then Ready, but not Available.
     if facts.plan.is_empty()
         && let Some((reason, message)) = read_only(facts)
     {
@@ -438,6 +442,8 @@ fn weight(kind: BlockerKind) -> u32 {
     }
 }
 
+/// The arms go from the most specific cause to the least specific one. Available also needs a ready
+/// Pod, and a cluster that accepts writes.
 fn available(facts: &Facts<'_>, problems: &[ProblemStatus]) -> ConditionState {
     let is_available = facts
         .diagnosis

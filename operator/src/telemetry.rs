@@ -25,7 +25,8 @@ use crate::caches::Caches;
 use crate::lease::Leadership;
 use crate::queue::key;
 
-/// A watch counts as stale if it fails for longer than this.
+/// A watch counts as stale if it fails for longer than this. It is long because a restart does not
+/// help while the API server itself is down.
 pub const STALE_AFTER: Duration = Duration::from_secs(600);
 
 metrics! {
@@ -70,6 +71,7 @@ impl Metrics {
         for found in caches.clusters.state() {
             let (namespace, cluster) = key(&*found);
             let name = || [namespace.clone(), cluster.clone()];
+            // `found.0` is an error if the object does not parse. The cache keeps it nevertheless.
             let status = found.0.as_ref().map(|cluster| cluster.status.as_ref());
             if let Some(backups) = status
                 .ok()
@@ -181,7 +183,8 @@ impl Telemetry {
         });
     }
 
-    /// Whether all caches are filled.
+    /// Whether all caches are filled. It is also true before the first watch is registered, so the
+    /// controller registers all watches before it asks.
     pub fn synced(&self) -> bool {
         let watches = self.watches.lock().unwrap_or_else(|held| held.into_inner());
         watches.values().all(|state| state.synced)

@@ -4,6 +4,8 @@
 //! A URI in the certificate identifies the subject: `carillon://CLUSTER/node/NAME` for nodes,
 //! `carillon://CLUSTER/admin/NAME` for administrators.
 //!
+//! An *own* CA is one that the operator has created; a *provided* one comes from the user's Secret.
+//!
 //! Invariants:
 //! * A leaf certificate does not expire after its CA.
 //! * A leaf certificate is replaced only in these cases: less than a third of its lifetime remains,
@@ -192,6 +194,8 @@ fn is_current(certificate: &str, ca: &str, subject: &Subject, now_s: i64) -> Opt
     let ca = ca.parse_x509().ok()?;
     let from_s = leaf.validity().not_before.timestamp();
     let until_s = leaf.validity().not_after.timestamp();
+    // This uses the certificate's own lifetime, not `LEAF_S`. Otherwise one that its CA has cut
+    // short could be due from the start.
     let fresh = until_s - now_s > (until_s - from_s) / RENEWAL_PARTS;
     let signed = leaf.issuer() == ca.subject() && signed_by(&leaf, &ca);
     Some(fresh && signed && names(&leaf) == wanted_names(subject))

@@ -91,6 +91,7 @@ pub fn trim_metadata<K: Resource>(object: &mut K) {
         value.len() <= bytes_max && KEY_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
     };
     let trim = |all: BTreeMap<String, String>| -> BTreeMap<String, String> {
+        // The map is sorted, so the keys that stay are the first ones in alphabetical order.
         all.into_iter().filter(is_read).take(KEYS_MAX).collect()
     };
     let meta = object.meta_mut();
@@ -141,6 +142,8 @@ pub fn trim_pod(pod: &mut Pod) {
     trim_metadata(pod);
     let spec = pod.spec.take().unwrap_or_default();
     let volumes = spec.volumes.iter().flatten();
+    // `build::pod` gives the volume this name. The name of its ConfigMap ends with a hash, from
+    // which `observe` learns which configuration the Pod has.
     let config_maps = volumes.filter(|volume| volume.name == "config");
     pod.spec = Some(PodSpec {
         node_name: spec.node_name.clone(),

@@ -16,7 +16,8 @@ use tokio::task::JoinSet;
 
 use crate::queue::{Key, Limit, Queue};
 
-/// Interval in which a standby operator checks whether it has become the leader.
+/// Interval in which a standby operator checks whether it has become the leader. No event
+/// reports a change of `may_start`, so [`WorkQueue::run`] never sleeps longer.
 pub const LEADS_POLL: Duration = Duration::from_secs(1);
 
 /// Results in the time until the next reconciliation, or in `None` after a failure.
@@ -50,6 +51,8 @@ impl WorkQueue {
 
     /// Starts reconciliations while `may_start` holds, as many as `limit` allows. `begin`
     /// returns `None` for a resource that no longer exists. Dropping the future aborts them all.
+    ///
+    /// `begin` runs under the queue's lock, so it must not call `touch` or `add`.
     pub async fn run(
         &self,
         limit: Limit,

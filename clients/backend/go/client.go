@@ -52,7 +52,7 @@ type Options struct {
 // A call that fails returns an [*Error].
 type Client struct {
 	nodes []node
-	// Calls stay with one node until it fails.
+	// The index of the node that gets the calls. They stay with it until it fails.
 	current atomic.Int64
 	apiKey  string
 	timeout time.Duration
@@ -103,6 +103,8 @@ func newConnection(endpoint string, config *tls.Config) (*grpc.ClientConn, error
 		return nil, fmt.Errorf("the endpoint %q is invalid; use https://HOST:PORT", endpoint)
 	}
 	security := credentials.NewTLS(config)
+
+	// This is for development mode. Nothing restricts the host, and an API key is sent unencrypted.
 	if parts[1] == "http" {
 		security = insecure.NewCredentials()
 	}

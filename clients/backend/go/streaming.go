@@ -23,7 +23,10 @@ import (
 )
 
 const (
-	pieceInterval  = 100 * time.Millisecond
+	// New text goes out at most this often. A shorter interval looks smoother, and costs more calls.
+	pieceInterval = 100 * time.Millisecond
+	// The whole text goes out this often, also without a change. That serves a reader who has
+	// reloaded the page or lost a piece, and its response reports a stop.
 	repeatInterval = 2 * time.Second
 	// The contract's content_bytes_max, without the tag and the length of the text.
 	textBytesMax = 65_532

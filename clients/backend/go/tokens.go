@@ -19,6 +19,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 )
 
+// The two minimums are those that RFC 7518 requires for HS256 and RS256.
 const (
 	defaultLifetime     = time.Hour
 	tokenSecretBytesMin = 32
@@ -107,6 +108,7 @@ func (s *TokenSigner) Mint(userID string, options TokenOptions) (string, error) 
 		return "", err
 	}
 	lifetime := cmp.Or(options.Lifetime, defaultLifetime)
+	// The claims have whole seconds, so a shorter token could expire when it is issued.
 	if lifetime < time.Second {
 		return "", fmt.Errorf("the token's lifetime is %v; it must be at least a second", lifetime)
 	}

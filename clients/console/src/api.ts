@@ -50,7 +50,10 @@ export function useMay() {
   return (method: Method) => methods.includes(method);
 }
 
-/** The error of a call. `reason` is stable, and empty if the network failed. */
+/**
+ * The error of a call. `reason` is the stable name of the error, and unrelated to the audit log's reason. It
+ * is empty if the network failed.
+ */
 export class CallError extends Error {
   code = "unavailable";
   reason = "";
@@ -147,6 +150,7 @@ function useOptions(method: Method, { live, enabled = true, reason }: Options) {
   return {
     enabled: useMay()(method) && enabled,
     refetchInterval: live === true ? LIVE_MS : live,
+    // Only a read of users' content has a reason.
     // Content leaves the browser's memory with its page.
     ...(reason && { gcTime: 0 }),
   };
@@ -168,6 +172,7 @@ export function useGroupName(conversation_id: string) {
   return useQuery({
     // Only the id of a group has no ":". Others look like direct:alice,bob.
     ...useOptions(method, { enabled: /^[^:]+$/.test(conversation_id) }),
+    // Only the name is used, so the call asks for the smallest page.
     ...readOf(method, { conversation_id, page_size: 1 }),
     // Its own key keeps this read out of the refreshes of a page and of an action.
     queryKey: ["name", conversation_id],

@@ -11,6 +11,7 @@ function subscribe(changed: () => void) {
   return () => removeEventListener("hashchange", changed);
 }
 
+/** Splits "#/users/bob?q=x" into "users/bob" and "q=x". All parts are optional, so any text matches. */
 const parts = (hash: string) => /^#?\/?([^?]*)\??(.*)/.exec(hash)!.slice(1) as [path: string, query: string];
 const useParts = () => parts(useSyncExternalStore(subscribe, () => location.hash));
 
@@ -44,7 +45,7 @@ export function useId() {
   }
 }
 
-/** The `href` of a view. Empty values of the query are left out. */
+/** The `href` of a view. Empty values of the query are left out, and so is the number 0. */
 export function href(page: string, id?: string | number, query: Query = {}) {
   const pairs = Object.entries(query).flatMap(([name, value]) => (value ? [[name, String(value)]] : []));
   const path = id === undefined ? page : `${page}/${encodeURIComponent(id)}`;

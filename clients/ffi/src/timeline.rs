@@ -5,6 +5,9 @@
 //!
 //! `seq` is the position of a sent message, and `item_id` also names an unsent one. Sends return
 //! that id. `close_view` avoids the name `close`, with which the generated Kotlin frees a handle.
+//!
+//! The interface has signed integers, so `unsigned` rejects a negative `seq`. Exported methods get
+//! only `&self`, so [`EventsHandle`] needs a mutex around its reader.
 
 use carillon_sdk as sdk;
 use tokio::sync::Mutex;

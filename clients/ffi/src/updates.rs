@@ -48,6 +48,7 @@ macro_rules! updates {
             /// Returns the changes since the last call, if there are any.
             pub fn take(&self) -> Option<$update> {
                 // Polls once. `??` returns if no batch is ready, or if the view is closed.
+                // `next` is cancel-safe, so dropping its pending future loses nothing.
                 let update = self.0.lock().next().now_or_never()??;
                 let diffs = update.diffs.into_iter().map(|diff| match diff {
                     sdk::Diff::Reset { values } => $diff::Reset {

@@ -193,6 +193,7 @@ impl Api {
 
     /// Returns a page of a conversation's messages, or of their changes. Pages leave out unlisted
     /// entries and hidden messages, so their seqs have holes. [`Range::next`] gives the next page.
+    /// An unlisted entry is a system message such as that about an edit.
     pub async fn list_messages(
         &self,
         conversation: impl Into<ConversationId>,

@@ -39,6 +39,7 @@ impl BackendClient {
     pub fn new(endpoints: &[String], credentials: Credentials) -> Result<Self, ClientError> {
         let endpoints = Arc::new(Endpoints::new(endpoints, credentials)?);
         Ok(Self {
+            // `None`: the calls carry no identity in their metadata, only the credentials.
             caller: Caller::new(endpoints, None, CALL_TIMEOUT, ATTEMPT_TIMEOUT)?,
         })
     }
@@ -100,6 +101,7 @@ impl BackendClient {
     pub async fn revoke_tokens(&self, user: &str) -> Result<v1::User, ClientError> {
         let request = v1::RevokeTokensRequest {
             user_id: user.to_owned(),
+            // 0 selects the latest time that the cluster accepts.
             issued_before_ms: 0,
         };
         present(self.call(request).await?.user, "revoke_tokens")
@@ -109,6 +111,7 @@ impl BackendClient {
     /// each with its provider's answer in `last_result`. It waits longer than other calls.
     pub async fn test_push_targets(&self, user: &str) -> Result<Vec<v1::Device>, ClientError> {
         let user_id = user.to_owned();
+        // A node waits for the providers, so the client extends the time limits for this method.
         let request = v1::TestPushTargetsRequest { user_id };
         let answer = self.call(request).await?;
         Ok(answer.devices)

@@ -169,6 +169,8 @@ impl Caller {
         rpc: impl Fn(Transport, &'static str, Request<Bytes>) -> F,
     ) -> Result<T, ClientError> {
         let what = path.rsplit('/').next().unwrap_or(path);
+
+        // Some methods wait on the node, such as a long poll.
         let extra = extra_time(path, &request);
         let mut payload = self.payload(path, request);
         // An empty key gets its value in the first attempt that reaches a node.
@@ -186,6 +188,7 @@ impl Caller {
             let left = deadline.saturating_duration_since(Instant::now());
             // When this attempt would end without the extra time for its upload.
             let due_at = Instant::now() + left.min(attempt_timeout);
+            // The extra time that the request's size needs on a slow network; 0 for a small one.
             let upload_time = self.endpoints.uplink().add(payload.request.len());
             let this_try = left.min(attempt_timeout) + upload_time;
 
@@ -224,6 +227,7 @@ impl Caller {
                         }
                         // Only a key that no earlier attempt has used is safe to replace: with an
                         // older one, the change may have taken effect already.
+                        // The next key uses the cluster's present time, so one renewal is enough.
                         let has_expired = self.discard_key(key.as_ref(), &status, &error);
                         if has_expired && is_key_new && std::mem::take(&mut may_renew_key) {
                             continue;

@@ -342,7 +342,7 @@ impl FirstConnect<'_> {
         let deadline = Instant::now() + self.limit;
         let mut attempts = Attempts::default();
         let mut index = self.endpoints.preferred();
-        // No node has sent an earlier stream of this client away.
+        // A handover continues a stream that a node has asked to move. This client has none yet.
         let is_handover = false;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -386,7 +386,7 @@ struct Shared {
     permits: Arc<Semaphore>,
     send_timeout: Duration,
     attempt_timeout: Duration,
-    /// Why the session has ended, once it has.
+    /// Why the session has ended, once it has. A closed channel does not tell that.
     ended: Arc<OnceLock<ClientError>>,
     cursor: Arc<Cursor>,
     events: Mutex<Option<Events>>,
@@ -649,6 +649,7 @@ impl Client {
     pub async fn leave_room(&self, room: impl Into<ConversationId>) {
         let leave = Change::Leave(self.full_id(room.into().as_str()));
         // If the session has ended, it is in no room.
+        // `None` asks for no answer.
         let _ = self.0.commands.send(Command::Watch(leave, None)).await;
     }
 

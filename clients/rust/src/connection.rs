@@ -38,8 +38,12 @@ pub(crate) const READ_MARKS_IN_FLIGHT_MAX: usize = 16;
 /// and cursors.
 const OUTBOUND_FRAMES_MAX: usize = SENDS_IN_FLIGHT_MAX + READ_MARKS_IN_FLIGHT_MAX + 16;
 /// Time without an expected answer after which the client sends a heartbeat to probe the node.
+/// Any frame restarts the wait, so the probe's answer keeps a connection whose request is merely
+/// slow.
 const PROBE_AFTER: Duration = Duration::from_secs(1);
 /// Time without an expected answer after which the connection counts as lost.
+/// It includes `PROBE_AFTER`. A shorter time leaves a dead node sooner, but also drops slow
+/// connections.
 const LOST_AFTER: Duration = Duration::from_secs(4);
 /// The heartbeat interval if the server does not specify one.
 const HEARTBEAT_INTERVAL_DEFAULT: Duration = Duration::from_secs(10);
@@ -96,6 +100,7 @@ pub(crate) async fn open(
     handover: bool,
     open_timeout: Duration,
 ) -> Result<Connection, OpenFailure> {
+    // The index wraps around, so a caller can simply count up.
     let index = index % endpoints.len();
     let endpoint = endpoints.name(index);
     let hello = v1::Hello {

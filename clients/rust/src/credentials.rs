@@ -35,6 +35,7 @@ enum Trust {
     #[default]
     Unencrypted,
     /// Unencrypted, also with a token.
+    /// Only loopback addresses are allowed, so the token stays on this machine.
     Loopback,
     System,
     Ca(String),
@@ -142,6 +143,8 @@ impl Credentials {
         let Some(source) = &self.token else {
             return Ok(None);
         };
+
+        // A token from a file often ends with a line break, which no header may contain.
         let value = MetadataValue::try_from(format!("Bearer {}", source().trim()));
         let mut value = value
             .map_err(|_| ClientError::Config("the token has invalid characters".to_owned()))?;

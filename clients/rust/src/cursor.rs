@@ -238,7 +238,8 @@ impl Cursor {
         position.processed = position.processed.max(cursor);
     }
 
-    /// Sets the first known generation. The next [`Cursor::advance`] saves it.
+    /// Sets the first known generation. That is no change of the history, so the position stays.
+    /// The next [`Cursor::advance`] saves it.
     pub(crate) fn adopt(&self, generation: String) {
         let mut position = self.position.lock();
         position.generation = generation;
@@ -254,6 +255,8 @@ impl Cursor {
     }
 
     /// Records that the application has processed all entries through `cursor`.
+    /// Only `Events::commit` calls this and [`Cursor::restart`], one call at a time. So the saves
+    /// keep their order, although they run without the lock.
     pub(crate) fn advance(&self, cursor: u64) -> io::Result<()> {
         let mut position = self.position.lock();
         if position.is_generation_saved && cursor <= position.processed {

@@ -21,6 +21,7 @@ use tonic::codegen::Service as _;
 use tonic::transport::{Channel, Endpoint};
 
 /// Time limit of the check of one endpoint.
+/// All checks run at once, so this also bounds how long a diagnosis delays the caller's error.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of endpoints whose causes one text has.
 const CAUSES_MAX: usize = 3;
@@ -32,6 +33,7 @@ const WEB_PORT: &str =
     "this port serves HTTP/1, as the web port does; use the node's client port, which serves gRPC";
 const NO_TLS: &str = "this port does not use TLS; write the endpoint with http://";
 /// Parts of the errors of TLS, and what to do about each. The first match counts.
+/// They are texts of rustls and tonic, so an upgrade of those can silently end a match.
 const ADVICE: [(&str, &str); 6] = [
     (
         "UnknownIssuer",
@@ -120,6 +122,7 @@ async fn cause(endpoint: Endpoint) -> Option<String> {
         ([0x15, 3, ..], false) => {
             Some("this port uses TLS; write the endpoint with https://".to_owned())
         }
+        // The port answered neither in HTTP/2 nor in TLS. A second connection tries HTTP/1.
         (_, false) => Some(match &first_bytes(&addresses, HTTP1_REQUEST).await.ok()? {
             b"HTTP" => WEB_PORT.to_owned(),
             _ => {

@@ -26,9 +26,11 @@ const TCP_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Time without an answer to a ping after which the connection is closed.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// HTTP/2 flow control window of a stream, in bytes.
+/// HTTP/2 flow control window of a stream, in bytes. A node can send this much in each round trip,
+/// so a larger window trades memory for throughput.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-/// HTTP/2 flow control window of a connection, in bytes.
+/// HTTP/2 flow control window of a connection, in bytes. It is larger than that of a stream, so
+/// one unread stream does not block the other calls.
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 
 /// The endpoints of a client, in the order in which they are tried.

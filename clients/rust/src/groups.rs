@@ -7,7 +7,7 @@
 //!
 //! A `TimelineHead` is a frame with the last `seq` (position) of a group. This module has no I/O:
 //! the session feeds it with `head` and `add`, fetches each `missing` gap, and passes the page to
-//! `read`.
+//! `read`. An *unlisted* entry is a system message that pages leave out, as that of an edit.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -35,6 +35,8 @@ struct Group {
 pub(crate) struct Gap {
     pub(crate) group: String,
     after: u64,
+    /// The known end when the read began. `last_seq` may grow meanwhile, and the page says nothing
+    /// about those entries.
     through: u64,
     /// The free capacity for messages.
     limit: u32,
@@ -58,7 +60,8 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
-    /// Processes a `TimelineHead`, the end of a group's timeline.
+    /// Processes a `TimelineHead`, the end of a group's timeline. Only the first one of a group
+    /// becomes an event. A later one opens a gap, which `missing` reports.
     pub(crate) fn head(&mut self, head: v1::TimelineHead) {
         if let Some(group) = self.groups.get_mut(&head.conversation_id) {
             group.last_seq = group.last_seq.max(head.last_seq);

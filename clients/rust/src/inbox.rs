@@ -72,11 +72,15 @@ impl Inbox {
     /// Processes the response of a `Sync` from `from`: the entries after it, through `cursor`.
     /// Skips expired entries, which the server no longer has. Returns false if the response had
     /// nothing new.
+    /// `from` is the position at the time of the request. Entries from the stream may have advanced
+    /// it since.
     pub(crate) fn page(&mut self, from: u64, entries: Vec<InboxEntry>, cursor: u64) -> bool {
         let before = (self.position, self.buffered.len());
 
         // `before_page` is the entry before the page, or the end of an empty page. If that is
         // beyond the position although the request was not, the entries between them have expired.
+        // A request from beyond the position proves nothing about the entries that it has not asked
+        // for.
         let before_page = entries.first().map_or(cursor, |entry| entry.inbox_seq - 1);
         if from <= self.position && before_page > self.position {
             // Extends a range that the session has not taken yet.

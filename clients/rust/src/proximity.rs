@@ -33,9 +33,11 @@ pub(crate) struct Proximity {
 
 impl Proximity {
     /// Takes the nodes of a `Welcome`. Returns the round trips to report, or starts to measure them.
+    /// A result is by zone, so it is reused even if this `Welcome` names other nodes.
     pub(crate) fn connected(&mut self, nodes: &[v1::NodeAddress]) -> Option<v1::RoundTrips> {
         let usable = nodes.iter().filter(|node| !node.client_address.is_empty());
         self.nodes = usable.take(NODES_MAX).cloned().collect();
+        // The cluster marks the nodes to measure. The session may connect to the others, too.
         let wanted = self.nodes.iter().filter(|node| node.measure);
         let wanted: Vec<_> = wanted.cloned().collect();
         if wanted.is_empty() || self.measuring.is_some() {

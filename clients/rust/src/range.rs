@@ -53,6 +53,8 @@ impl Range {
 
     /// The messages that changed after `revision`, once each, as they are now. Check `reset` of the
     /// response.
+    /// If it is set, the changes are not known: drop your messages, and list the newest ones.
+    /// Take `revision` from your first page, and later from each page of changes.
     pub fn changed_after(revision: u64) -> Self {
         Self::starting(Start::ChangedAfterRevision(revision))
     }

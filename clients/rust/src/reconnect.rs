@@ -43,6 +43,7 @@ impl OpenFailure {
 }
 
 /// The failed attempts since the last healthy stream.
+/// A stream is healthy once it has lasted for `STABLE_AFTER`. The session then resets this value.
 #[derive(Debug, Default)]
 pub(crate) struct Attempts {
     /// The failed rounds. The backoff grows with their number.
@@ -78,6 +79,7 @@ impl Attempts {
     }
 
     /// The index of the endpoint to try after the last failure, which was at `index`.
+    /// It may exceed the number of endpoints, and then stands for a further pass through them.
     pub(crate) fn next_index(&self, index: usize) -> usize {
         index + usize::from(!self.stays)
     }
@@ -93,6 +95,7 @@ impl Attempts {
     pub(crate) fn end_round(&mut self) -> Duration {
         let shortest = std::mem::take(&mut self.retry_delay);
         let backoff = Backoff::CLIENT.whole_wait(self.rounds);
+        // `ApiError` limits a retry delay to the same maximum, so `longest` is at least `shortest`.
         let longest = backoff.max(2 * shortest).min(Backoff::CLIENT.max());
         self.rounds = self.rounds.saturating_add(1);
         self.failed_in_round = 0;

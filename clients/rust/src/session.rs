@@ -95,10 +95,13 @@ pub(crate) struct Session {
     next_index: usize,
     /// Whether the application has no event about the connection yet.
     is_starting: bool,
-    /// When a node sent the stream away, while the application has no event about that.
+    /// When a node sent the stream away: it asked the client to reconnect. The application gets no
+    /// event about such a *handover* unless it takes too long. `None` once it has one.
     sent_away_at: Option<Instant>,
-    /// Whether a node has sent the last stream away, however long ago.
+    /// Whether a node has sent the last stream away, however long ago. The next `Hello` says so,
+    /// which spares the application backend an event about the device.
     is_handover: bool,
+    /// Measures the round trips that the session reports to its node.
     proximity: Proximity,
     attempts: Attempts,
     pending: PendingSends,
@@ -265,7 +268,8 @@ impl Session {
     }
 
     /// Does everything that needs no waiting: sends frames, delivers events, and starts a `Sync` if
-    /// entries are missing.
+    /// entries are missing. If the stream cannot take a frame, it counts as lost. `None` then
+    /// means that no node has requested a wait before the reconnect.
     fn advance(&mut self) -> Result<(), ClientError> {
         let now = Instant::now();
         if let Link::Up(connection) = &mut self.link {

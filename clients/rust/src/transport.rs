@@ -21,7 +21,8 @@ use tower_service::Service;
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 /// The slowest uplink that a request must pass: 64 kbit/s, as on a throttled mobile plan.
 const UPLINK_BYTES_PER_S: u64 = 8_000;
-/// Maximum time for one request on that uplink. It is enough for the largest content.
+/// Maximum time for one request on that uplink. The largest content of a message has 65,536 bytes,
+/// which take 8 whole seconds.
 const UPLOAD_TIME_MAX: Duration = Duration::from_secs(8);
 /// Maximum time for all requests that may still be leaving.
 const BACKLOG_MAX: Duration = Duration::from_secs(60);

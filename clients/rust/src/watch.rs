@@ -21,7 +21,8 @@ use tokio::time::Instant;
 pub(crate) use self::events::WatchEvents;
 use crate::error::{ApiError, ClientError};
 
-/// The first request id of `Watch` frames. Those of sends are below.
+/// The first request id of `Watch` frames. An error frame has only the request id, so each kind of
+/// request has its own range. Those of sends and read marks are below.
 const FIRST_REQUEST: u64 = 1 << 63;
 
 /// The channel for the result of a change.
@@ -74,7 +75,9 @@ pub(crate) struct Watch {
     sent: Option<(u64, Request)>,
     /// Whether the present stream lacks `lists`.
     needs_renewal: bool,
+    /// The number of frames so far, which makes their ids unique.
     requests: u64,
+    /// The end of the pause after a transient rejection.
     not_before: Option<Instant>,
     backoff: Backoff,
     pub(crate) events: WatchEvents,
@@ -106,6 +109,7 @@ impl Watch {
 
     /// Records that a new stream has started, which watches nothing.
     pub(crate) fn connected(&mut self) {
+        // The old stream will not answer. The request is the oldest, so it goes first again.
         if let Some((_, request)) = self.sent.take() {
             self.waiting.push_front(request);
         }
@@ -114,7 +118,8 @@ impl Watch {
         self.not_before = None;
     }
 
-    /// Returns the frame to send now, with its request id.
+    /// Returns the frame to send now, with its request id. With `live_messages`, the node also
+    /// sends the new messages of watched conversations before they are in the inbox.
     pub(crate) fn next_frame(
         &mut self,
         now: Instant,

@@ -3,7 +3,8 @@
 //! [`Chat`] is the entry point of the SDK, and has no logic of its own. `worker.run` executes a
 //! command on the thread that owns the store, the local database. `worker.call` goes straight to
 //! the cluster. The outbox is the stored queue of the user's writes that the cluster has not
-//! confirmed.
+//! confirmed. A *view* is a live list, such as a timeline. The *contract* is the cluster's protobuf
+//! API, `v1`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -125,6 +126,7 @@ impl Chat {
         // This brings the progress up to date, and reports a failure of the store.
         self.unsent().await?;
         let mut progress = self.worker.progress().clone();
+        // The timer needs tokio, so the wait runs on the chat's runtime. The caller may have none.
         let waiting = self.worker.spawn(async move {
             let has_ended = |now: &Progress| {
                 now.unsent.waiting() == 0
@@ -292,6 +294,7 @@ impl Chat {
         let texts = (self.worker).run(move |engine| engine.unverified_texts(&id, messages));
         let unverified_texts = texts.await?;
         let request = v1::CreateReportRequest {
+            // The retries within `call` share this id, so the cluster recognises them.
             request_id: format!("{:032x}", rand::random::<u128>()),
             conversation_id,
             seqs,

@@ -52,6 +52,7 @@ impl Error {
     pub const UNSUPPORTED_PICTURE: &str = "UNSUPPORTED_PICTURE";
 
     pub(crate) fn new(reason: &str, message: impl Into<String>) -> Self {
+        // `UPLOAD_FAILED` can be transient, too. The upload decides that for each error.
         let transient = [
             Self::OUTBOX_FULL,
             Self::UNAVAILABLE,

@@ -70,6 +70,8 @@ impl Feed {
             client_message_id: format!("{:032x}", rand::random::<u128>()),
             content: Some(message.content),
             expiry: message.expiry,
+            // 0 turns off the cluster's check for old retries. No outbox stores a post, so only
+            // this call repeats it.
             first_attempt_ms: 0,
         };
         let sent = worker.call(request).await?;
@@ -92,6 +94,7 @@ impl Feed {
         let repost = v1::attachment::Kind::Repost(v1::Repost {
             conversation_id: conversation.to_owned(),
             seq,
+            // Only the cluster sets this, when it returns the repost to a reader.
             original: None,
         });
         // Apps that know no reposts show the fallback.

@@ -149,6 +149,7 @@ impl Files {
     /// Copies a file to disk. A picture also gets its thumbnail and its small version.
     pub(crate) fn copy(&self, file: NewFile, kind: FileKind) -> Result<Copied> {
         let copy = self.reserve();
+        // A picture is written from `picture.bytes`, not from the original, which has the metadata.
         let picture = matches!(kind, FileKind::Image).then(|| Picture::read(&file.path));
         let picture = picture.transpose()?;
 
@@ -283,6 +284,7 @@ impl Files {
     }
 
     /// Ends the outbox's use of a copy. An uploaded one needs no download later.
+    /// `url` is its address if it was uploaded: the copy then moves into the cache.
     pub(crate) fn release(&self, name: &str, url: Option<&str>) {
         let path = self.outbox_path(name);
         if url.is_none_or(|url| self.add_to_cache(&path, url).is_err()) {

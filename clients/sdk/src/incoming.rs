@@ -2,7 +2,7 @@
 //!
 //! The engine stores a queue of them, numbered by position. An iterator keeps its own position only
 //! in memory, and starts at 0. Only an acknowledgement deletes a message, so a new iterator repeats
-//! all that the app has not handled.
+//! all that the app has not handled. A position here numbers the queue, and is not a `seq`.
 
 use crate::engine::NextIncoming;
 use crate::error::{Error, Result};

@@ -279,9 +279,11 @@ pub(crate) struct Progress {
     pub(crate) status: Status,
     /// The number of streams so far.
     pub(crate) connections: u64,
+    /// A text that changes when the cluster may have lost data, as in a restore.
     pub(crate) history_generation: String,
     pub(crate) unsent: Unsent,
-    /// The position of the last incoming message.
+    /// The number of the last message in the device's queue for `Chat::incoming`; not a `seq`. The
+    /// iterator waits for it to grow.
     pub(crate) incoming_position: u64,
 }
 

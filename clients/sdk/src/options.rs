@@ -72,9 +72,11 @@ impl Options {
 /// The limits of a chat. Each must be at least 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// A device that is more inbox entries behind skips them, and reads the list. Default: 2,000.
+    /// A device that is more inbox entries behind skips them, and reads the conversation list
+    /// instead. The inbox is the cluster's log of all that is new for the user. Default: 2,000.
     pub sync_entries_max: u32,
-    /// Messages, edits, deletions and reactions in the outbox. Default: 1,000.
+    /// Messages, edits, deletions and reactions in the outbox, where they wait until the cluster
+    /// has them. Default: 1,000.
     pub outbox_entries_max: u32,
     /// Sent items of a timeline. Beyond it, the far end is dropped. Default: 500.
     pub window_items_max: u32,

@@ -17,7 +17,7 @@ use img_parts::{Bytes, ImageEXIF};
 
 use crate::error::{Error, Result};
 
-/// A picture is cleaned in memory.
+/// A picture is cleaned in memory, so its size is limited.
 const PICTURE_BYTES_MAX: u64 = 128 << 20;
 const ORIENTATION_TAG: u16 = 0x112;
 /// EXIF data whose only entry is the orientation, up to the low byte of its value.
@@ -93,7 +93,7 @@ impl Picture {
             webp.set_exif(exif_of(orientation));
             (orientation, webp.encoder().bytes())
         } else if bytes.starts_with(b"GIF8") || bytes.starts_with(b"BM") {
-            // These formats have no EXIF data.
+            // GIF and BMP have no EXIF data. They pass unchanged, so a GIF keeps its comments.
             (1, bytes)
         } else {
             return None;

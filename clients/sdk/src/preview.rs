@@ -37,6 +37,7 @@ pub fn preview_of(content: &v1::Content, attachment_index: usize) -> Option<&str
         return None;
     };
     // A sender must not hide a foreign host behind a picture of the cluster.
+    // Only files that were uploaded to the cluster have the scheme `media:`.
     let preview = Some(&image.preview_url).filter(|url| url.starts_with("media:"));
     let original = image.media.as_ref().map(|media| &media.url);
     preview.or(original).map(String::as_str)
@@ -199,6 +200,7 @@ impl Raster {
         }
         let divide = |sum: u64, count: u64| ((sum + count / 2) / count.max(1)) as u8;
         let [red, green, blue] = sums.map(|sum| divide(sum, opacity));
+        // The shares of a cell add up to `width` across and to `height` down, so this is its area.
         [red, green, blue, divide(opacity, self.width * self.height)]
     }
 

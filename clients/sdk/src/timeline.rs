@@ -2,7 +2,9 @@
 //!
 //! The state is in the engine, on the chat's thread. The handle reads the last published snapshot,
 //! and sends all else there as commands. An item is one line of the timeline. The outbox is the
-//! stored queue of writes that the cluster has not confirmed.
+//! stored queue of writes that the cluster has not confirmed. The window is the part of the
+//! conversation that is loaded. A partial item is a message that its sender, such as a bot, is
+//! still writing.
 
 use std::sync::Arc;
 
@@ -237,7 +239,8 @@ impl Timeline {
 
     async fn scroll(&self, scroll: Scroll) -> Result<()> {
         let moved = self.view.run(move |engine, id| engine.scroll(id, scroll));
-        // The sender is dropped if the timeline closes meanwhile.
+        // The engine answers with a receiver, which completes when the window has moved. Its sender
+        // is dropped if the timeline closes meanwhile.
         moved.await?.await.unwrap_or(Ok(()))
     }
 

@@ -41,6 +41,7 @@ impl<T: Keyed, S: Default + PartialEq> Publisher<T, S> {
     }
 
     /// Replaces the content, and wakes the readers if it differs.
+    /// The keys of `values` must be unique, because the diffs match the elements by key.
     pub(crate) fn publish(&self, values: Vec<Arc<T>>, state: S) {
         let old = self.current();
         let is_same = old.state == state
@@ -61,7 +62,8 @@ pub struct Update<T, S> {
     pub state: S,
 }
 
-/// The changes of a view. Changes from the cluster make at most one batch each 16 ms.
+/// The changes of a view. The worker gathers the messages of rooms and large groups for up to
+/// 16 ms, so that they share a batch. Other changes do not wait.
 #[derive(Debug)]
 pub struct Updates<T, S> {
     reader: Reader<T, S>,
@@ -97,6 +99,7 @@ impl<T: Keyed, S: Clone + PartialEq> Updates<T, S> {
     /// Waits for a change after the last batch, without taking it or borrowing `self`. Returns
     /// false once the view is closed.
     pub fn changed(&self) -> impl Future<Output = bool> + use<T, S> {
+        // The clone starts with the version that `next` has seen, and marks nothing as seen here.
         changed(self.reader.clone())
     }
 }

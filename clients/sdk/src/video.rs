@@ -11,6 +11,7 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 
 /// The types of the first box of a video.
+/// MP4 begins with `ftyp`, but QuickTime files may lack it.
 const FIRST_BOXES: [&[u8]; 6] = [b"ftyp", b"moov", b"mdat", b"wide", b"free", b"skip"];
 /// The types of the boxes with user data, tags and XMP.
 const METADATA_BOXES: [&[u8]; 3] = [b"udta", b"meta", b"uuid"];
@@ -44,6 +45,9 @@ fn erase_boxes(
             .fold(0, |all, byte| (all << 8) | u64::from(*byte))
     };
     let mut at = range.start;
+
+    // `header_at` always reads 16 bytes. Each size is cut to the rest, so `at` never passes the
+    // end.
     while range.end - at >= LONG_HEADER_BYTES {
         let (header, rest) = (header_at(file, at)?, range.end - at);
 

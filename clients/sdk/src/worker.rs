@@ -29,7 +29,7 @@ use crate::push::{self, PushFiles};
 use crate::store::Store;
 use crate::updates::{Reader, Snapshot, Updates};
 
-/// Jobs of one transaction.
+/// Maximum number of jobs in one transaction. More jobs share a commit, but delay their replies.
 const JOBS_PER_TURN_MAX: usize = 256;
 /// Minimum time between two transactions for the messages of rooms and large groups: one frame.
 const GATHERING_INTERVAL: Duration = Duration::from_millis(16);
@@ -43,6 +43,8 @@ type Command = Box<dyn FnOnce(Result<&mut Engine>) -> (Reply, Result<()>) + Send
 
 enum Job {
     Command(Command),
+    /// An event holds a permit of its session until the engine has handled it. Without a free
+    /// permit, the session reads the inbox later.
     Input(Input, Option<OwnedSemaphorePermit>),
     CloseView(ViewId),
     Close,
@@ -150,7 +152,7 @@ impl Worker {
         write: impl FnOnce(&PushFiles) -> Result<()> + Send + 'static,
     ) -> Result<PushStatus> {
         let registration = self.0.registration.clone();
-        // A command has the store's lock, and may block.
+        // The write runs as a command, because the thread then has the store's lock and may block.
         let change = self.run(move |_| registration.change(write)).await?;
         let (registration, mut progress) = (self.0.registration.clone(), self.0.progress.clone());
         self.spawn(async move {
@@ -445,6 +447,8 @@ impl Thread {
 
     /// Waits for jobs, or for the engine's next timer.
     fn next_jobs(&self) -> Vec<Job> {
+        // The interval counts from the end of the last turn. So a message after a pause starts its
+        // turn at once.
         let until = Instant::now() + GATHERING_INTERVAL;
         let first = match self.engine.wake_at_ms() {
             Some(at_ms) => {
@@ -466,7 +470,8 @@ impl Thread {
         };
 
         // A suspended chat touches the store only for a command. This error skips the turn's
-        // inputs, and is dropped at the end.
+        // inputs, and is dropped at the end. They are late inputs, because `suspend` has ended the
+        // session and cancelled all requests.
         let mut result = if self.engine.is_suspended() && !has_commands {
             Err(Error::new(Error::STORE_LOCKED, "the chat is suspended"))
         } else {

@@ -30,7 +30,7 @@ const CONVERSATION_ID = new RegExp(`^(${GROUP}|(direct|support):${USER},${USER}|
 /** The conversations that can have threads. */
 const PARENT_ID = new RegExp(`^(${GROUP}|direct:${USER},${USER}|posts:${USER})$`);
 
-/** A direct conversation has its users in byte order. */
+/** A direct conversation has its users in byte order. Ids are ASCII, so `<=` fits. Other ids pass. */
 function isInOrder(id: string) {
   const [, one = "", other = ""] = /^direct:(.*),(.*)/.exec(id) ?? [];
   return one <= other;
@@ -66,6 +66,7 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
   if (!options.store && !globalThis.indexedDB) {
     throw new TypeError("cannot open the chat: this platform has no IndexedDB; set `store` to a sqliteStore");
   }
+  // Only a web page may omit `endpoints`, because it has an origin to connect to.
   if (!(options.endpoints ? areEndpoints(options.endpoints) : globalThis.location))
     throw new TypeError("cannot open the chat: set `endpoints` to http:// or https:// URLs");
 

@@ -21,7 +21,9 @@ import { Tabs } from "./tabs.ts";
 import { batched } from "./tasks.ts";
 import { isEqual } from "./views/view.ts";
 
+/** The cluster's limit for one call of `GetProfiles`. */
 const PROFILES_BATCH_MAX = 100;
+/** After this time a pending token callback is no longer shared, and the next attempt calls it again. */
 const TOKEN_TIMEOUT_MS = 10_000;
 /** A waiting tab pings the leading one this often. After some pings without an answer it takes over. */
 const PING_MS = 1_000;
@@ -190,6 +192,7 @@ export class Device implements Context {
 
   readonly #fetchProfile = batched(PROFILES_BATCH_MAX, async user_ids => {
     const { profiles = [] } = await this.call("GetProfiles", { user_ids });
+    // `true`: these profiles are complete. Those in pages and rows lack their attributes.
     await this.write(records => records.putProfiles(profiles, true));
     return [];
   });
@@ -296,6 +299,7 @@ export class Device implements Context {
 
     this.#setStatus({ state: "connecting", features: this.status.features });
     this.#postWatch();
+    // A turn begins only after the previous one has ended, so one tab never runs two leaders.
     this.#turnEnded = this.#turnEnded
       .then(async () => {
         this.#unansweredPings = 0;

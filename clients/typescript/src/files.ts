@@ -7,6 +7,7 @@
 import type { CreateUploadResponse } from "./contract.ts";
 import { CarillonError } from "./errors.ts";
 
+/** The step in which `fetch` reports progress. A slow upload must send one within `STALLED_MS`. */
 const CHUNK_BYTES = 65_536;
 /** An upload without progress for this long fails with the code `deadline_exceeded`. */
 const STALLED_MS = 30_000;
@@ -66,6 +67,8 @@ export async function transfer(
 ) {
   const controller = new AbortController();
   const failed = (why: string, retryDelayMs?: number) => {
+    // The caller's signal aborts the same controller, so a running upload that is cancelled
+    // gets `deadline_exceeded`, like a stalled one.
     const code = controller.signal.aborted ? "deadline_exceeded" : "unavailable";
     return new CarillonError(code, `cannot upload the file: ${why}`, "UPLOAD_FAILED", {}, retryDelayMs);
   };

@@ -37,6 +37,7 @@ export class Tabs {
   }
 
   post(signal: Signal) {
+    // Only the first unsent signal schedules the flush.
     if (this.#channel && !this.#isClosed && this.#unsent.push(signal) === 1)
       queueMicrotask(() => this.#flush());
   }
@@ -51,6 +52,8 @@ export class Tabs {
    */
   async lead(signal: AbortSignal, steal: boolean, work: () => Promise<void>) {
     if (!this.#locks) return work();
+    // Web Locks do not allow `steal` together with `signal`. A tab steals from a leader that the browser has
+    // paused.
     await this.#locks
       .request(this.#name, steal ? { steal } : { signal }, work)
       // Both an aborted wait and a stolen lock reject the request. Neither is an error.

@@ -29,7 +29,8 @@ export const pause = (ms: number, signal?: AbortSignal) =>
 export function pacer(intervalMs: number, burst: number, signal: AbortSignal) {
   let dueMs = -Infinity;
   return async () => {
-    // Browsers delay the timers of a hidden tab, which may lead for a visible one.
+    // Browsers delay the timers of a hidden tab. That tab may be the leader, which works for all tabs, so
+    // a wait would also stall a visible one.
     if (globalThis.document?.hidden) return;
     const nowMs = performance.now();
     // A token bucket: each call costs one interval, and idle time saves up at most `burst` of them.

@@ -18,6 +18,7 @@ const Conversation = deferred(async () => (await import("./conversation.tsx")).C
 /** The keys reset an error boundary for another conversation. A thread has its parent's, which stays open. */
 export function App({ chat }: { chat: Chat }) {
   const texts = useTexts();
+  // The address names the open conversation, a message in it to show, or an invitation to a group.
   const { id, seq, invitation } = useRoute();
   const { state, error } = useStatus(chat);
   // A sign-out in any tab closes the chat in all of them.
@@ -57,6 +58,7 @@ function ListEffects() {
     return () => void (document.title = "Carillon");
   }, [chat, badge]);
   useEffect(() => {
+    // Only the first list counts, so a user who closes the conversation later stays at the list.
     if (!rows[0] || started.current) return;
     started.current = true;
     if (!location.hash && matchMedia(WIDE).matches) navigate({ id: rows[0].id }, { replace: true });

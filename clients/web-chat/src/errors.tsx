@@ -34,7 +34,10 @@ export function ErrorToast() {
   );
 }
 
-/** Shows the error of its children, such as an invalid id in the address. Else React empties the page. */
+/**
+ * Shows the error of its children, such as an invalid id in the address. Else React empties the page.
+ * It never clears the error, so give it a `key` that changes with the address.
+ */
 export class ErrorBoundary extends Component<{ children: ReactNode }, { error?: Error }> {
   override state: { error?: Error } = {};
   static getDerivedStateFromError = (error: Error) => ({ error });

@@ -47,6 +47,7 @@ export function Header({
   const known = other?.name || row?.title || otherId || group?.name || id;
   // The cluster does not tell a former member the group's name.
   const isOutside = usePermissions(chat, id).sendDenied === "not_member";
+  // So a listed conversation that has only its id as a name gets a general title instead.
   const title = useDistinctName(otherId, row && isOutside && known === id ? texts.formerGroup : known);
 
   function subtitle() {

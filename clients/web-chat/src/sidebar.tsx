@@ -1,3 +1,5 @@
+// The left side of the web chat. It keeps only the query, the choice of the archive and the open dialog. The
+// selected conversation is in the page's address, which `open` changes.
 import { useContacts, useInvitations, useProfile, useStatus } from "@carillon/client/react";
 import {
   Avatar,

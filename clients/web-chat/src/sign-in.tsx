@@ -3,7 +3,7 @@ import { parseInviteLink } from "@carillon/client/messenger";
 import { ErrorLine, reportError } from "./errors.tsx";
 import { applyLanguage, chosenLanguage, LANGUAGES, useTexts } from "./language.ts";
 
-/** The installed app opens the chat of this user. */
+/** The setting with the last user's id. The installed app starts at `?last`, which opens that user's chat. */
 export const LAST_USER_KEY = "carillon-last-user";
 
 /** Opens the page as another user, or without one. An invite link goes along. */

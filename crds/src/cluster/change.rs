@@ -218,6 +218,7 @@ pub struct ScaleIn {
     /// Names of members (NAME-0 and so on) to remove first, in any order. At most 12. Only
     /// spec.nodes determines how many members are removed.
     #[serde(default)]
+    // 48 fits a cluster's name (`NAME_BYTES_MAX`, 40), a dash and the member's number.
     #[schemars(length(max = 12), inner(length(max = 48)))]
     pub candidates: Vec<String>,
     /// Damps a spec.nodes that goes down and up. A single scale-in begins at once, and so does each

@@ -2,6 +2,9 @@
 //!
 //! This is `spec.cold` of an `ImCluster`, and the doc comments become its schema. To offload is to
 //! move messages there, into files that are called segments. The API server checks each `Rule`.
+//!
+//! The rules here check only the minimum of 24 hours. The node's own check is stricter: it requires
+//! 7 days and `clients.inbox_ttl`. So the API server accepts some ages that the nodes reject.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
@@ -68,7 +71,8 @@ pub struct ColdTier {
     pub hot_shard_size_max: Option<String>,
 }
 
-/// The CEL rule of an age. Clients may retry a send for the minimum age, so its message must stay.
+/// The CEL rule of an age. A node detects the retry of a send only while the message is on its
+/// volume, so ages have a minimum.
 fn age_rule() -> String {
     format!("self == 'never' || {}", cel_at_least(OFFLOAD_AFTER_MIN))
 }

@@ -10,6 +10,7 @@ use super::security::SecretKey;
 use crate::duration::{Duration, cel_seconds};
 use crate::limits::{SESSION_TTL_MAX, SESSION_TTL_MIN};
 
+// The message of this rule and the description of `session_ttl` repeat the bounds as text.
 fn session_ttl_rule() -> String {
     let ttl_s = cel_seconds("self.sessionTtl");
     let (min_s, max_s) = (SESSION_TTL_MIN.as_secs(), SESSION_TTL_MAX.as_secs());
@@ -46,6 +47,7 @@ pub struct Console {
     pub oidc: Option<ConsoleOidc>,
     /// Roles of the people who sign in at the identity provider. Roles add up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    // The list is keyed by role, so the maximum is the number of variants of `ConsoleRole`.
     #[schemars(length(max = 6), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["role"]))]
     pub roles: Vec<ConsoleRoleMapping>,
 }

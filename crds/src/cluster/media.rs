@@ -1,5 +1,8 @@
 //! `spec.media` of an `ImCluster`: the object store for uploaded files. The doc comments become the
 //! schema, and the API server checks each `Rule`, a CEL expression.
+//!
+//! The nodes check these limits again in `node/config/src/media.rs`, so change both places. Two
+//! limits come from S3: one upload request takes at most 5Gi, and a signed URL lasts at most 168h.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};

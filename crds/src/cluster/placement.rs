@@ -54,6 +54,7 @@ pub struct Placement {
 pub struct Splitting {
     /// With this many shards, none is split for its size or load. If unset: 4095.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    // Message ids have 12 bits for the shard, and shard 0 is the meta group.
     #[schemars(range(min = 1, max = 4095))]
     pub max_shards: Option<u32>,
     /// A larger shard is split. In whole Gi or Ti; 0Gi: never. If unset: 32Gi.
@@ -116,6 +117,7 @@ pub struct PlacementRule {
     /// replicas, the others go to any members. The rule follows a member to its successor; see
     /// status.ruleMembers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    // 48 fits a cluster's name (`NAME_BYTES_MAX`, 40), a dash and the member's number.
     #[schemars(length(max = 16), inner(length(max = 48)))]
     pub members: Vec<String>,
     /// Splits the shard, so that the slot of the conversation or user has a shard of its own.

@@ -17,7 +17,8 @@ use super::security::SecretRef;
 
 /// Name of the node's container. Admission webhooks may add others, also before it.
 pub const NODE_CONTAINER: &str = "node";
-/// Names of the volumes that the operator may give to a Pod.
+/// Names of the volumes that the operator may give to a Pod. A new one must be added here, and to
+/// the message of the rule below.
 pub const NODE_VOLUMES: [&str; 13] = [
     "data",
     "warm",

@@ -1,5 +1,8 @@
 //! `spec.push` of an `ImCluster`: push notifications, and the keys for their providers. The doc
 //! comments become the schema. A push target is the address at which one device gets notifications.
+//!
+//! The *providers* deliver them: APNs for Apple, FCM for Android, and each browser's Web Push
+//! service.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -53,7 +56,7 @@ pub struct Push {
 }
 
 impl Push {
-    /// Whether the operator provides the VAPID key.
+    /// Whether the operator provides the VAPID key, with which the nodes sign Web Push requests.
     pub fn generates_vapid_key(&self) -> bool {
         self.web.as_ref().is_some_and(|web| web.key.is_none())
     }

@@ -4,6 +4,7 @@
 //! each `Rule`, a CEL expression in which `oldSelf` is the value before the change. Rules that need
 //! the name or the status are in `#[kube]`, where `self` is the whole object. Those in `#[x_kube]`
 //! see only their struct. A member is the Pod and the volumes of one node.
+//! A rule with `oldSelf` runs only for updates, not when the object is created.
 
 use std::collections::BTreeMap;
 
@@ -472,6 +473,7 @@ pub struct ClientService {
     pub load_balancer_class: Option<String>,
     /// Networks that may connect through the load balancer, such as 192.0.2.0/24. If unset: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    // 43 characters hold a full IPv6 address with "/128".
     #[schemars(length(max = 128), inner(length(max = 43)))]
     pub load_balancer_source_ranges: Vec<String>,
     /// Local: the nodes see the addresses of clients, and so can tell a flood from other clients. If

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::security::SecretRef;
 
+// A DNS name in lower case, without a wildcard. The lengths 253 and 63 below are the limits of
+// Kubernetes for a DNS name and for one of its labels.
 pub(super) const HOSTNAME_PATTERN: &str =
     r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$";
 

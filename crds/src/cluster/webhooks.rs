@@ -28,6 +28,7 @@ pub struct Webhooks {
     /// at most once. NotificationCreated: notifications that your backend passes to a provider; it
     /// needs spec.push. ReportCreated: new reports in the moderators' queue.
     #[serde(default = "usual")]
+    // One item for each `WebhookEvent`, so a new event must raise the limit.
     #[schemars(length(max = 7))]
     pub events: Vec<WebhookEvent>,
     /// Timeout of a request. If unset: the node's default.

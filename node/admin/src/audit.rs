@@ -75,6 +75,7 @@ fn parse_target(target: &str) -> Result<AuditTarget, Failure> {
     })
 }
 
+/// The id by which the shards sort the record. It must equal theirs, because tokens are made of it.
 fn id_of(record: &AuditRecord) -> AuditId {
     (TimestampMs(record.first_at_ms), record.id)
 }
@@ -89,6 +90,7 @@ fn merge(
 ) -> (Vec<AuditRecord>, Option<AuditId>) {
     let mut through = parts.iter().filter_map(|part| part.next).max();
     let mut records: Vec<_> = parts.into_iter().flat_map(|part| part.items).collect();
+    // `None` is less than any `Some`, so all records stay if no shard has more pages.
     records.retain(|record| Some(id_of(record)) >= through);
     records.sort_by_key(|record| Reverse(id_of(record)));
     if records.len() > limit {

@@ -57,6 +57,7 @@ impl AdminService {
         let mut status = self
             .read_stores(&meta.backup_directory(), last_created)
             .await;
+        // These errors are not part of the reused result, so they always describe this call.
         status.errors.extend(gaps);
         Ok(status)
     }
@@ -103,6 +104,7 @@ impl AdminService {
             }
         }
 
+        // A result with errors is reused, too. So not every call waits for a store that hangs.
         *checked = Some(CheckedBackups {
             at: Instant::now(),
             last_created,

@@ -67,6 +67,7 @@ fn check_name(name: &str) -> Result<(), Status> {
     Err(Failure::new(Reason::InvalidName, text).into_status())
 }
 
+/// A backup gets its manifest last, so one without it is unfinished, and reports zeros.
 pub(super) fn backup_to_proto(info: BackupInfo) -> Backup {
     let BackupInfo {
         cluster,
@@ -105,7 +106,8 @@ impl AdminService {
         BackupStore::open(store).map_err(|error| invalid(format!("{error:#}")))
     }
 
-    /// The cluster that a request names, or else this cluster.
+    /// The directory of the cluster that a request names, or else that of this cluster. A
+    /// directory is named by the cluster's id, with a suffix if the cluster has left it to a copy.
     fn cluster_of(&self, cluster_id: String) -> Result<String, Status> {
         if cluster_id.is_empty() {
             return Ok(self.context.cluster.meta().backup_directory());
@@ -121,6 +123,7 @@ impl AdminService {
         let backup_store = self.backup_store(&request.store)?;
         let name = if request.name.is_empty() {
             let time = humantime::format_rfc3339_millis(clock::system_time());
+            // `check_name` allows neither character.
             time.to_string().replace([':', '.'], "-")
         } else {
             request.name

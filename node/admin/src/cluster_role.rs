@@ -61,12 +61,15 @@ pub(super) fn waive_claim(meta: &MetaState) -> Result<RecordClaim, Failure> {
 
 /// Waits until a cluster that cancels its demotion has claimed the role of the primary in the archive's
 /// store. Returns false if a standby has claimed it first, or if the store does not answer in time.
+/// With `force`, the caller first proposes the cancellation, and then calls this. After false
+/// it tries to resume without the claim, which the meta group rejects if it knows of a standby's.
 pub(super) async fn gets_claim(cluster: &Cluster) -> bool {
     let step = |meta: &MetaState| meta.demotion.clone().map(|demotion| demotion.step);
     let mut changes = cluster.watch_meta();
     let answered = changes.wait_for(|meta| step(meta) != Some(DemotionStep::Cancelling));
     // The step tells the result, also after a timeout.
     let _ = timeout(CLAIM_TIMEOUT, answered).await;
+    // `Cancelling` still waits for the store. `Fencing` and `Replaced` follow a standby's claim.
     !matches!(
         step(&cluster.meta()),
         Some(

@@ -1,7 +1,8 @@
 //! Conversions between types of `carillon-control` and `carillon.admin.v1`.
 //!
 //! `twin!` is a `match` that maps each listed variant to the one with the same name. The arms after
-//! a `;` are the exceptions.
+//! a `;` are the exceptions. The `match` is exhaustive, so a new variant does not compile until it
+//! is listed here.
 
 use carillon_control::map::{
     Merge, MergeReason, MergeStep, MoveReason, MoveStep, NodeState, Split, SplitReason,

@@ -11,7 +11,8 @@
 //!
 //! A slot is one of the 4,096 hash values by which the data is divided. The cold tier has old
 //! messages in an object store, in files that are called segments. A standby is a read-only cluster
-//! that replays the log of its source.
+//! that replays the log of its source. Consent records are contacts, blocks, invitations and join
+//! requests; their owner is the other user or the group that stores them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -90,7 +91,7 @@ struct SlotResult {
     ranges_lost: u64,
 }
 
-/// The nodes that are not gone for good.
+/// The nodes that are not gone for good. A lost node cannot answer, so its disk is not erased.
 fn nodes_with_disks(meta: &MetaState) -> Vec<NodeId> {
     let is_gone = |node| meta.is_superseded(node) || meta.node_state(node) == Some(NodeState::Lost);
     let nodes = meta.map.nodes.iter().map(|node| node.node_id);
@@ -117,6 +118,7 @@ impl AdminService {
         check_cluster_exists(&self.context.cluster.meta())?;
         let is_standby = self.context.cluster.meta().is_standby();
         if !is_standby {
+            // This rejects a demoted cluster, and a restored one that is not ready for writes.
             check_primary(&self.context.cluster.meta())?;
         }
         let follows_source = is_standby && !request.dry_run;
@@ -238,7 +240,8 @@ impl Erasure {
         // A failure of one store must not keep the users' data in the others, so all steps run.
         let deleted = self.delete_uploads(all, answers).await;
         let rewritten = self.rewrite_segments(all, answers).await;
-        // The state is clean now, and the last step can take hours.
+        // The state is clean now, so the next backup can already leave out the erased data. This
+        // comes before the last step, which can take hours.
         let recorded = self.record_for_backups().await;
         let compacted = self.erase_from_disks(all, answers).await;
         deleted.and(rewritten).and(compacted).and(recorded)
@@ -331,6 +334,7 @@ impl Erasure {
         if all.messages > 0 || all.files > 0 {
             return Err(not_erased());
         }
+        // The dry pass has set `done`, but the following progress reports must not have it.
         all.done = false;
         self.erase_from_disks(&mut all, answers).await?;
         Ok(EraseUserResponse { done: true, ..all })
@@ -493,6 +497,7 @@ impl Erasure {
                     }
                 })
                 .await?;
+                // Texts in system messages, and without a `seq` in a group's info or a rating.
                 self.erase_each(page.texts, deadline, |(user, (conversation, seq))| {
                     EraseTexts {
                         conversation,

@@ -34,6 +34,8 @@ pub(super) fn status_with_reason<const N: usize>(
 /// The error of a command that the meta group has not answered.
 pub(super) fn meta_error_to_status(error: OperationError) -> Status {
     match error {
+        // These keep their own reasons. For example, after `OutcomeUnknown` the command may have
+        // taken effect, which `NoLeader` would hide.
         OperationError::UpgradeNotFinalized { .. }
         | OperationError::OutcomeUnknown { .. }
         | OperationError::Internal(_) => Failure::from(error).into_status(),
@@ -72,7 +74,8 @@ pub(super) fn command_error_to_status(error: &MetaCommandError) -> Status {
     status_with_reason(reason, error.to_string(), [])
 }
 
-/// Reasons why the cluster cannot upgrade to the next cluster version.
+/// Reasons why the cluster cannot upgrade to the next cluster version, the number that selects the
+/// commands and formats of all nodes. `None` in `statuses` is a node that has not answered.
 pub(super) fn next_version_blockers(
     meta: &MetaState,
     statuses: &BTreeMap<NodeId, Option<StatusResponse>>,

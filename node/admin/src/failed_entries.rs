@@ -7,6 +7,9 @@
 //!
 //! Why a loss is possible: a leader acknowledges a write after it has applied the entry. If a
 //! leader with another release once did so, a client relies on a write that the skip drops.
+//!
+//! In `Statuses`, `None` is a node that has not answered. An entry is the same on two nodes if its
+//! shard, index and term are equal.
 
 use std::collections::BTreeMap;
 
@@ -85,6 +88,7 @@ fn assess(entry: &FailedEntry, meta: &MetaState, statuses: &Statuses) -> Skip {
             continue;
         };
 
+        // A node without a replica gets a log of zeros, which passes both checks.
         let replica = status.replicas.iter().find(|of| of.shard_id == shard.0);
         let log = replica.and_then(|of| of.status).unwrap_or_default();
         if log.applied_index >= entry.index {

@@ -37,6 +37,9 @@ impl AdminService {
         let through_ms = now().0 - SAMPLED_WITHIN_MS;
         let mut others = self.context.calls.others();
         others.retain(|node| is_all || *node == wanted);
+
+        // `others` has only the wanted node by now. So if it is empty in the second branch, that
+        // node does not exist.
         let mut samples = if is_all || wanted == me {
             self.node.metric_samples(since_ms)
         } else if others.is_empty() {
@@ -91,6 +94,9 @@ impl AdminService {
                 unreachable_node_ids.push(node.0);
                 continue;
             };
+
+            // A shard that has changed its leader has parts from several nodes, which `combine`
+            // adds up.
             parts.extend(answer.shards);
             for minute in answer.minutes {
                 let counts = minute.commands.into_iter().map(u64::from).zip(minute.bytes);

@@ -82,7 +82,8 @@ impl AdminService {
         Ok(())
     }
 
-    /// Those entries that the state lacks, in their order.
+    /// Those entries that the state lacks, in their order. The times of one user's entries rise
+    /// strictly, so a time is enough as a position.
     async fn lacking(&self, entries: Vec<LedgerEntry>) -> anyhow::Result<Vec<LedgerEntry>> {
         let check = |entry: LedgerEntry| async move {
             let user = entry.user.clone();
@@ -100,6 +101,8 @@ impl AdminService {
     }
 
     async fn apply(&self, entries: Vec<LedgerEntry>) -> anyhow::Result<()> {
+        // The messages go first: see the invariant. The cluster does not serve yet, so no new ones
+        // arrive.
         for users in erased_users(&entries).chunks(ERASED_USERS_MAX) {
             self.erasure(users.to_vec()).hide_restored_data().await?;
         }

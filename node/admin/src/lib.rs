@@ -203,7 +203,7 @@ impl AdminService {
         self.meta(OperatorCommand { actor, command }).await
     }
 
-    /// Executes a command in the meta group, and waits until this node has applied it. Returns
+    /// Executes a command in the meta group, and waits until this node has its epoch. Returns
     /// whether it changed anything.
     async fn meta(
         &self,
@@ -215,8 +215,8 @@ impl AdminService {
         let MetaStateUpdated { changed, epoch } =
             reply.map_err(|error| command_error_to_status(&error))?;
 
-        // The epoch is the version of the state. The wait lets the caller's next read see the
-        // change.
+        // The epoch is the version of the map. The wait lets the caller's next read see the change.
+        // A change that keeps the epoch is not awaited.
         let mut known = self.context.cluster.watch_meta();
         let applied = known.wait_for(|meta| meta.map.epoch >= epoch);
         // The command is committed, even if this node applies it later.
@@ -250,6 +250,9 @@ impl AdminService {
                         .is_some_and(|status| status.role() == Role::Leader)
             })
         };
+
+        // `Shared`: concurrent calls use one round of requests, which waits only briefly for a node
+        // that has timed out before.
         let statuses = self.all_statuses(Round::Shared).await;
         let leader = statuses
             .iter()
@@ -306,6 +309,8 @@ impl AdminService {
     }
 
     async fn promote(&self, request: PromoteRequest) -> Result<PromoteResponse, Status> {
+        // This starts no promotion. A promoted cluster stops trying to write its claim, because
+        // its source, the former primary, is deleted and cannot read it.
         if request.source_deleted {
             let command = cluster_role::waive_claim(&self.context.cluster.meta())?;
             let changed = self.meta_as_caller(command).await?;
@@ -374,6 +379,7 @@ impl AdminService {
         })
     }
 
+    /// `current` reads the state as the meta group's leader has it, so a rotation shows at once.
     async fn get_join_token(&self, _: GetJoinTokenRequest) -> Result<GetJoinTokenResponse, Status> {
         Ok(GetJoinTokenResponse {
             join_token: self.current().await.join_token.0.clone(),
@@ -441,6 +447,7 @@ impl AdminService {
         Ok(SetNodeStateResponse { changed })
     }
 
+    /// Sets the *canary*: the node that tries a rollout first, with the clients chosen for it.
     async fn set_canary(&self, request: SetCanaryRequest) -> Result<SetCanaryResponse, Status> {
         let command = canary::command(request, now())?;
         let changed = self.meta_as_caller(command).await?;

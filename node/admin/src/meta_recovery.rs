@@ -1,8 +1,8 @@
 //! Recovery of a meta group that lost its quorum. Without it no node can be marked lost, and no
 //! shard can be recovered. Has no state.
 //!
-//! Invariant: a recovery starts only while most voters do not answer. It uses the replica with the
-//! most recent log.
+//! Invariant: a recovery starts only while no majority of the voters answers. It uses the replica
+//! with the most recent log.
 //!
 //! The meta group is the Raft group with the nodes, the shard map and the settings. Each node has a
 //! replica, whose id is the node's, and some of them vote. The recovery continues the group from
@@ -33,6 +33,7 @@ const CONFIRMATION: &str = "meta group";
 impl AdminService {
     /// Plans the recovery: chooses the surviving replica, and lists what prevents the recovery.
     pub(super) async fn meta_recovery(&self) -> PlanShardRecoveryResponse {
+        // `Own` gives each node the full time to answer, because the others will be marked lost.
         let (meta, statuses) = self.observed_in(Round::Own).await;
         let replicas = meta.map.nodes.iter().map(async |node| {
             let node_id = node.node_id;
@@ -106,6 +107,7 @@ impl AdminService {
                 "most voters of the meta group answer; they will elect a leader soon".to_owned(),
             ];
         } else if let Some(node) = self.context.identity.newer_node(&meta) {
+            // That node is missing in this node's map, so the plan has not compared its log.
             response.blockers = vec![format!(
                 "node {node} runs, and has newer data: it has joined while this node was away; set --endpoint to that node"
             )];

@@ -56,6 +56,8 @@ impl AdminService {
     /// The status of each node.
     pub(super) async fn all_statuses(&self, round: Round) -> Statuses {
         let calls = &self.context.calls;
+        // Only a service from `for_polling` has `recent_statuses`. Its answers may be older than
+        // the call, so it can miss a change of the last `REUSE_FOR`.
         let mut statuses = match (round, &self.recent_statuses) {
             (Round::Shared, Some(recent)) => recent.get(calls.shared_statuses()).await,
             (Round::Shared, None) => calls.shared_statuses().await,
@@ -116,6 +118,7 @@ impl AdminService {
     }
 
     /// Whether the meta group's leader shows a quorum, and has applied no more than this node.
+    /// A caller may then skip a command that would change nothing. False also means "unknown".
     pub(super) async fn is_current(&self) -> bool {
         let cluster = &self.context.cluster;
         let Some(leader) = cluster.leader(META_SHARD).map(|route| route.node) else {
@@ -131,7 +134,7 @@ impl AdminService {
     }
 
     /// Waits until this node has applied what the answering nodes have. Returns whether it was
-    /// behind.
+    /// behind, even if the wait has timed out.
     async fn catch_up(&self, statuses: &Statuses) -> bool {
         let replicas = statuses
             .values()

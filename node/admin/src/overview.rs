@@ -4,6 +4,9 @@
 //! nodes and shards. The nodes' statuses say what runs. A node that does not answer leaves its
 //! fields at their defaults, so the reads also work during an outage. In the API, the id 0 means no
 //! node.
+//!
+//! `quorums` has only the shards whose leader answers and has shown a quorum. Only those count as
+//! available, so a shard can have a `leader_node_id` and still be unavailable.
 
 use std::collections::BTreeMap;
 
@@ -153,6 +156,7 @@ impl AdminService {
         if let Some(shard) = wanted
             && shard != META_SHARD.0
         {
+            // Only a check: an unknown shard is an error, and not an empty list.
             self.descriptor(ShardId(shard)).await?;
         }
 
@@ -361,7 +365,8 @@ fn placed_replicas(meta: &MetaState, shard: &ShardDescriptor) -> Vec<PlacedRepli
     placed.collect()
 }
 
-/// The state of a shard. The meta group has no descriptor.
+/// The state of a shard. The first match wins, so faults hide planned changes. The meta group has
+/// no descriptor.
 fn shard_state(
     meta: &MetaState,
     shard: Option<&ShardDescriptor>,

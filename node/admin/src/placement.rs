@@ -49,9 +49,11 @@ impl AdminService {
         &self,
         request: MoveReplicaRequest,
     ) -> Result<MoveReplicaResponse, Status> {
+        // The caller's name for the event log. An invalid one fails only calls that write an event.
         let actor = self.actor.clone()?;
         let not_possible = |why: String| status_with_reason(Reason::MoveNotPossible, why, []);
         let RequestedMove { shard_id, from, to } = requested_move(request);
+        // Fails if the shard does not exist.
         self.descriptor(shard_id).await?;
 
         let change = PlanPlacementRequest {
@@ -163,6 +165,7 @@ fn try_plan_placement(
     let result = dry_run(meta, observed, &change)?;
 
     let forecast = &result.forecast;
+    // In the API, 0 stands for no node, as in a move that only adds or only removes a replica.
     let id = |node: Option<NodeId>| node.map_or(0, |node| node.0);
     let splits = forecast.splits.iter().map(|split| PlannedSplit {
         shard_id: split.shard_id.0,

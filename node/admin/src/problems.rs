@@ -363,6 +363,7 @@ impl<'a> Diagnosis<'a> {
             .filter(|shard| !absorbed.contains(&shard.shard_id))
         {
             let nodes = shard.replicas.iter().map(|replica| replica.node_id);
+            // `quorums` has no entry for a shard without a quorum.
             let Some(quorum) = quorums.get(&shard.shard_id) else {
                 found
                     .unavailable
@@ -465,6 +466,8 @@ impl<'a> Diagnosis<'a> {
         let others = self.answers().filter(|(other, _)| *other != node);
         let (linked, unlinked): (Vec<_>, Vec<_>) =
             others.partition(|(_, status)| status.reachable_node_ids.contains(&node.0));
+        // `left_out` has the lost nodes without which a recovery has continued. They may have the
+        // only copy of acknowledged data, so their return needs an operator's decision.
         let problem = if self.meta.left_out.contains(&node) && self.is_up(node) {
             left_out_node_returned(node)
         } else if self.meta.node_state(node) == Some(NodeState::Lost) {
@@ -511,6 +514,7 @@ impl<'a> Diagnosis<'a> {
             "when you add a node"
         };
         let next = match settings.lost_after_ms().saturating_sub(silent_ms) {
+            // A limit of 0 turns off the automatic marking.
             _ if settings.lost_nodes_max == 0 => "only you can mark it as lost".to_owned(),
             0 => {
                 "it is marked as lost as soon as that is safe; see carillon admin moves".to_owned()

@@ -50,6 +50,8 @@ impl AdminService {
     ) -> Result<(PlanShardRecoveryResponse, Option<Slot>), Status> {
         let shard = self.descriptor(ShardId(shard_id)).await?;
         let meta = self.context.cluster.meta();
+        // In a round of its own, each node gets the full time to answer. A shared round gives
+        // little time to a node whose last request has timed out.
         let statuses = self.all_statuses(Round::Own).await;
         let replicas = meta.replicas_of(&shard).into_iter().map(async |replica| {
             let status = replica_status(&statuses, shard_id, replica);
@@ -84,6 +86,8 @@ impl AdminService {
         let other_last_slot = slots.get(&plan.survivor_replica_id).copied().flatten();
         if let Some(last) = other_last_slot.filter(|_| plan.blockers.is_empty()) {
             let node = NodeId(plan.survivor_node_id);
+            // `None`: the survivor has missed a merge, or another node may have newer data of a
+            // shard that was split off.
             match meta.missed_splits(&shard, node, last) {
                 Some(missed) => plan.possible_data_loss.extend(missed.iter().map(|other| {
                     format!("all changes of shard {other}: this replica has missed its split, and takes its slots back")
@@ -334,6 +338,7 @@ fn blockers(
             ));
         }
     }
+    // The map counts the voters on nodes that are not lost. Without a blocker, they all answer.
     if blockers.is_empty() && meta.may_have_majority(shard) {
         blockers.push(format!(
             "shard {shard_id} still has a quorum of replicas that answer; they will elect a leader soon"

@@ -35,12 +35,15 @@ impl AdminService {
 
         // A manager such as the Kubernetes operator repeats its call, which must not fill the log. So a
         // change without an effect is not proposed, if this node provably has the newest state.
+        // `is_current` may bring this node a newer state. The equal epoch shows that `expected` was
+        // computed from the state that the node still has.
         let is_repeated = expected == Ok(false)
             && self.is_current().await
             && self.context.cluster.meta().map.epoch == meta.map.epoch;
 
         // `None`, an unchanged factor, is less than each `Some`. An invalid change needs no check,
         // because the meta group rejects it below.
+        // Only a higher factor adds replicas, which need disk space. `force` skips that check, too.
         let rises = change.replication_factor > Some(meta.settings.replication_factor);
         if rises && expected.is_ok() && !change.forced {
             self.check_space(request).await?;
@@ -74,6 +77,7 @@ impl AdminService {
 
 /// Applies a change to a copy of the state. Returns whether it changes anything.
 fn try_change(meta: &MetaState, change: ClusterSettingsChange) -> Result<bool, MetaCommandError> {
+    // The copy is discarded, so the time does not matter.
     let at = TimestampMs(0);
     match apply_meta(
         &mut meta.clone(),

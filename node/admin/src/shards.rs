@@ -158,7 +158,8 @@ impl AdminService {
         })
     }
 
-    /// Checks that a node has a replica of the shard, and that its clock is not skewed.
+    /// Checks that a node has a replica of the shard, and that its clock is not skewed. A skewed
+    /// node would hand the leadership on again.
     async fn check_transfer_target(&self, shard: ShardId, target: NodeId) -> Result<(), Status> {
         let (shard_id, node_id) = (shard.0, target.0);
         // Each node has a replica of the meta group.
@@ -239,11 +240,13 @@ impl AdminService {
         })?;
 
         // A manager, such as the Kubernetes operator, may own the number of shards, and undo this.
+        // The call then needs `force`.
         let warnings = check_managed(self.current().await.check_requested_split(), force)?;
         let command = StartSplit {
             shard_id: shard.shard_id,
             slot,
             reason: SplitReason::Requested,
+            // Only the controller's plans name a version of the map, and fail once it has changed.
             epoch: None,
             at: now(),
         };
@@ -273,6 +276,8 @@ impl AdminService {
             let error = MergeError::NoNeighbour { shard_id };
             return Err(command_error_to_status(&error.into()));
         };
+
+        // The command names the neighbour, so that its repetition cannot absorb the next one.
         let absorbed_shard_id = right.shard_id;
         let warnings = check_managed(self.current().await.check_requested_merge(), request.force)?;
         let command = StartMerge {

@@ -25,7 +25,7 @@ use crate::AdminService;
 use crate::cluster_role::check_primary;
 use crate::errors::check_cluster_exists;
 
-/// Timeout for the sizes of all shards.
+/// Timeout for the sizes of all shards. It also limits each query of `abandon_segment`.
 pub(super) const COUNT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for offloading one conversation.
 const OFFLOAD_TIMEOUT: Duration = Duration::from_secs(120);
@@ -54,6 +54,7 @@ impl AdminService {
 
         check_cluster_exists(&self.context.cluster.meta())?;
         let deadline = Instant::now() + COUNT_TIMEOUT;
+        // `None` asks only for the sizes, without the ranges of a segment.
         for (first_slot, cold) in worker::shards(&self.context.router, None, deadline).await? {
             // A shard that was just split or merged counts for the shard that has its slots here.
             let shard = shards.range_mut(..=u32::from(first_slot.0)).next_back();
@@ -92,12 +93,15 @@ impl AdminService {
         let answer = router
             .query(query::Offload { conversation }, deadline)
             .await;
+        // The outer error is that of the routing, and the inner one is the shard's rejection.
         let messages = answer.map_err(Failure::from)?.map_err(Failure::from)?;
         Ok(OffloadConversationResponse { messages })
     }
 
     /// Loads all ranges of a segment back into the state, and the lost ones as deleted messages.
     /// Then no shard refers to the segment.
+    /// A dry run only reads the ranges, and counts the lost messages. After an error, the ranges
+    /// that were already loaded stay so.
     pub(super) async fn abandon_segment(
         &self,
         request: AbandonSegmentRequest,

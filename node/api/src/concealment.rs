@@ -87,6 +87,9 @@ fn replace_users(message: &mut v1::Message, actor: &str, mut users: Vec<String>)
             *change = v1::JoinRequested::default();
             return Vec::new();
         }
+
+        // The arms above must cover each kind of `names_members`, or its user ids would leak.
+        // Changes of roles are not concealed: they are about the owner and the admins.
         _ => return Vec::new(),
     };
     actor.clone_into(actor_id);

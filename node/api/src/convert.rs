@@ -62,7 +62,8 @@ struct SharedMessage {
 pub struct Envelope {
     /// The id of the message, from which its trace derives.
     pub message_id: MessageId,
-    /// The message is a direct one in a watched conversation, so the node reports its delivery.
+    /// The message is a direct one, and a user has its conversation on the screen. The recipient's
+    /// node then reports the delivery, for the sender's receipt.
     pub is_watched: bool,
     /// The message has been in a delivery buffer, so its age does not count as delivery latency.
     pub was_buffered: bool,
@@ -184,6 +185,7 @@ pub fn push_target(target: &PushTargetRecord) -> v1::PushTarget {
 }
 
 fn push_result(result: &PushResult) -> v1::PushResult {
+    // `Untrusted`: the node has sent nothing, because the target's credential has ended.
     let outcome = twin!(result.outcome, Outcome => v1::push_result::Outcome {
         Accepted, Unavailable, Rejected, Unregistered;
         Untrusted => v1::push_result::Outcome::Rejected,
@@ -311,6 +313,8 @@ pub fn message(conversation: &ConversationId, seq: Seq, record: MessageRecord) -
     v1::Message {
         conversation_id: conversation.as_str().to_owned(),
         seq: seq.0,
+        // A record names a user as its sender even if the cluster has made the change. Clients must
+        // not take that user for the actor.
         sender_id: if !record.countable && lacks_actor(&record.content) {
             String::new()
         } else {
@@ -603,6 +607,7 @@ pub fn profile(id: &UserId, record: &UserRecord, now: TimestampMs) -> v1::Profil
             .map(|(name, value)| (name.as_str().to_owned(), value.as_str().to_owned()))
             .collect(),
         changed_at_ms: record.changed_at.0,
+        // The gateway sets this when it shows a deleted user's profile to another user.
         deleted: false,
     }
 }

@@ -15,7 +15,8 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
 /// Maximum size of the message and of each metadata value that a client gets, in bytes. They may
-/// quote the request, and no budget counts the headers of a response.
+/// quote the request, and no budget counts the headers of a response. A status travels in headers,
+/// of which gRPC libraries accept 8 KiB by default.
 const TEXT_BYTES_MAX: usize = 1 << 10;
 /// Replaces the middle of a longer text.
 const OMISSION: &str = " ... ";
@@ -321,6 +322,8 @@ impl From<CommandError> for Failure {
             }
             CommandError::Muted { until } => of(Reason::Muted).with("until_ms", until),
             CommandError::SlowMode { until } => of(Reason::SlowMode).with("until_ms", until),
+            // An ordinary member tried to add a removed user, which only an admin or the owner may
+            // do.
             CommandError::UserRemoved { user } => {
                 of(Reason::InsufficientRole).with("user_id", user)
             }
@@ -362,6 +365,8 @@ impl From<CommandError> for Failure {
                 of(Reason::AssignedToAnotherAgent).with("agent_id", agent)
             }
             CommandError::SupportConversationOpen => of(Reason::SupportConversationOpen),
+            // A node fetches an offloaded message from the cold tier and retries. So the error gets
+            // here only if that tier is unavailable.
             CommandError::Offloaded { .. } => of(Reason::ColdTierUnavailable),
             CommandError::SegmentLost { segment } => {
                 of(Reason::SegmentLost).with("segment", segment)
@@ -388,6 +393,7 @@ impl From<CommandError> for Failure {
             }
             CommandError::LargeGroupsLimit { max } => quota("large_groups_max", max),
             CommandError::BroadcastsLimit { max } => quota("broadcasts_max", max),
+            // The maximum of these two limits is in bytes, and does not fit the `u32` of `quota`.
             CommandError::StorageLimit { max, until } => of(Reason::QuotaReached)
                 .with("limit", "stored_bytes_per_day")
                 .with("max", max)

@@ -33,6 +33,7 @@ pub const CURSOR_INTERVAL: Duration = Duration::from_secs(1);
 /// that it names for timelines. A topic is what a node follows at a shard, such as an inbox.
 pub const SUBSCRIBE_TOPICS_MAX: usize = 1_000;
 /// Maximum number of a user's conversations that one search covers.
+/// The user's shard cuts the list of ids here, so further conversations may not be searched.
 pub const SEARCHED_CONVERSATIONS_MAX: usize = 20_000;
 /// Maximum number of queries of one call that run at the same time.
 pub const QUERIES_CONCURRENT_MAX: usize = 16;
@@ -42,6 +43,7 @@ pub const DEVICE_REPORT_INTERVAL: Duration = Duration::from_secs(300);
 /// Maximum number of tags that the application backend gives a user.
 pub const USER_TAGS_MAX: usize = carillon_core::users::USER_TAGS_MAX;
 /// Number of messages that are requested at a time to fill a page.
+/// A larger number saves queries, but reads more messages that no longer fit into the page.
 pub const RESOLVE_CHUNK: usize = 128;
 
 /// Checks a time in the request's field `field`. 0 means no time, and gives `None`.
@@ -58,6 +60,7 @@ pub fn time(field: &str, ms: i64) -> Result<Option<TimestampMs>, Failure> {
 }
 
 /// Parses a text. The error names the limit that it exceeds.
+/// `limit` is the name under which the error reports `MAX`.
 pub fn text<const MAX: usize>(limit: &'static str, text: String) -> Result<Text<MAX>, Failure> {
     Text::parse(text).map_err(|error| match error {
         ParseTextError::TooLong { max, actual } => {

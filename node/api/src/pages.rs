@@ -58,6 +58,8 @@ pub struct PageToken<K> {
 impl<K: Decode + Encode> PageToken<K> {
     /// Creates the token of a list. Each list has its own `kind`. Kinds from 100 belong to the
     /// reads of one shard, and are their tags in the macro `queries!` of `carillon_routing`.
+    /// Most lower kinds are in `unary/page_token.rs` of the gateway. Two lists with the same kind
+    /// would accept each other's tokens.
     pub const fn new(kind: u8) -> Self {
         Self {
             kind,

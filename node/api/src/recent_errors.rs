@@ -29,6 +29,7 @@ static NOTIFICATIONS: Mutex<Log> = Mutex::new(Log::new());
 static OTHERS: Mutex<Log> = Mutex::new(Log::new());
 
 /// Records an entry with the present time.
+/// The caller must keep the invariant of this module: nothing here checks ids or texts.
 pub fn record(mut entry: RecentError) {
     entry.occurred_at_ms = now().0;
     match entry.kind() {

@@ -86,6 +86,7 @@ fn reported_message(
     seq: Seq,
     copy: ReportedMessageRecord,
 ) -> v1::ReportedMessage {
+    // `changes.edits` counts all edits of the message, and `copy.edits` has the copied ones.
     let changes = copy.message.changes();
     // A copy may have only some of the former contents. A deleted message has none to omit.
     let omitted_edits = match changes.deleted {
@@ -103,12 +104,15 @@ fn reported_message(
 }
 
 fn statement(stored: &StatementRecord) -> v1::ReportStatement {
+    // These texts come from the reporter's device. The cluster cannot check that the messages had
+    // them.
     let texts = stored.statement.unverified_texts.iter();
     let texts = texts.map(|(seq, text)| v1::UnverifiedText {
         seq: seq.0,
         text: text.as_str().to_owned(),
     });
     v1::ReportStatement {
+        // Empty in the statement of a filter.
         reporter_id: stored
             .reporter
             .as_ref()

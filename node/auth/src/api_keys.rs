@@ -227,6 +227,7 @@ impl ApiKeys {
             let is_retired = entry.retired;
             let key = entry.into_key().map_err(rejected)?;
             let thumbprint = key.thumbprint;
+            // This compares 64 bits of the digests. Secrets are random, so only a copy collides.
             if listed.insert(thumbprint.short(), key.clone()).is_some() {
                 return Err(rejected("another key has the same secret"));
             }

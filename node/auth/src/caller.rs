@@ -147,8 +147,9 @@ impl Caller {
     }
 
     /// Checks whether the caller may use this conversation; `None` stands for a call that is not
-    /// limited to one. Only an agent in the console and an API key that is bound to conversations
-    /// may not.
+    /// limited to one. It restricts only two callers. A key that is bound to conversations needs a
+    /// listed id. An agent in the console needs a support conversation, but passes with `None`.
+    /// The shard checks memberships, also that of the agent in the team.
     ///
     /// # Errors
     /// [`AuthorizationError`].
@@ -555,6 +556,8 @@ impl Credentials {
 
     /// Whether something that an API key has set up, such as a scheduled message or a push target,
     /// may still act. The key must be valid or retired, and its entry must still allow the call.
+    /// A *retired* key makes no calls, but stays in the file for this purpose. `digest` is the
+    /// short form of the key's thumbprint, by which stored records name it.
     #[must_use]
     pub fn trusts_api_key(
         &self,
@@ -646,6 +649,9 @@ impl Credentials {
             Caller::User(_) => Err(TokenError::UnknownKey.into()),
             Caller::Backend(key) => {
                 let api_keys = self.api_keys.load();
+
+                // `has` compares the whole entry. So a change of its scopes or lists also ends the
+                // stream, whose caller has a copy of the old ones.
                 let known = api_keys.content.as_ref().is_some_and(|keys| keys.has(key));
                 if !known {
                     Err(AuthenticationError::UnknownApiKey)

@@ -117,7 +117,8 @@ pub struct ConsoleSession {
 }
 
 impl ConsoleSession {
-    /// Creates a session that does not expire yet. Only an agent keeps `user_id`.
+    /// Creates a session that does not expire yet: the console's `sign_in` sets the expiry before
+    /// it signs the cookie. Only an agent keeps `user_id`.
     #[must_use]
     pub fn new(login: Login, name: &str, user_id: &str, roles: &[ConsoleRole]) -> Self {
         let mut roles = roles.to_vec();
@@ -207,7 +208,8 @@ impl SessionKeys {
         let json = serde_json::to_vec(&(expires_at_s, value)).expect("a value with a JSON form");
         let payload = URL_SAFE_NO_PAD.encode(json);
 
-        // `parse` guarantees that there is a first key.
+        // `parse` guarantees that there is a first key. Base64url has no space, so the signed text
+        // splits into a purpose and a payload in only one way.
         let tag = hmac::sign(&self.0[0].0, format!("{purpose} {payload}").as_bytes());
         format!("{payload}.{}", URL_SAFE_NO_PAD.encode(tag.as_ref()))
     }

@@ -107,6 +107,7 @@ impl Identity {
     }
 
     /// Returns the identity of a certificate's owner. The caller must have verified the signature.
+    /// It must also check `cluster` and `role`, because one CA may sign for several clusters.
     ///
     /// # Errors
     /// [`IdentityError`].

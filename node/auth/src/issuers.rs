@@ -383,6 +383,8 @@ impl Issuers {
 
         // The unverified claim `iss` only selects the keys that must verify the token.
         let (default, named) = self.all.split_at(usize::from(self.has_default));
+        // Without named issuers, neither claim is needed. `iat` matters only for fetched keys, and
+        // the default issuer has a file.
         let claims: Unverified = if named.is_empty() {
             Unverified::default()
         } else {
@@ -411,6 +413,7 @@ impl Issuers {
             let (name, prefix) = (issuer.name(), &issuer.settings.user_prefix);
             format!("{name} puts {prefix:?} before the id {:?}", token.user_id)
         });
+        // Before the prefix is added, which would make an empty id look valid.
         if token.user_id.is_empty() {
             return Err(TokenError::Incomplete);
         }
@@ -429,6 +432,7 @@ impl Issuers {
 
     /// Whether an issuer of the token's user still has the token's key. The node asks this about
     /// callers that are already authenticated, so that removing a key ends their access.
+    /// It need not check `revoked_keys`: they are fixed for the process, and `check` rejects them.
     pub(crate) fn has_key_of(&self, token: &Token) -> bool {
         self.all.iter().any(|issuer| {
             token.user_id.starts_with(&issuer.settings.user_prefix)

@@ -31,7 +31,8 @@ struct TlsConfigs {
     closed: Arc<ServerConfig>,
     /// For client ports: a client certificate is optional.
     open: Arc<ServerConfig>,
-    /// For browsers: no client certificate, and only HTTP/1.1.
+    /// For browsers: only HTTP/1.1, and no request for a client certificate, which would make them
+    /// prompt their users.
     pages: Arc<ServerConfig>,
     /// For the web port: like `pages`, but also with HTTP/2.
     web: Arc<ServerConfig>,
@@ -132,6 +133,7 @@ impl Tls {
     }
 
     /// Checks whether the owner of a certificate may use a port.
+    /// Here `Operators` are people and programs that use the admin API, as admins or viewers.
     pub(crate) fn admit(&self, policy: ClientCertPolicy, owner: &Identity) -> Result<(), String> {
         let Self { cluster, .. } = self;
         if owner.cluster != *cluster {

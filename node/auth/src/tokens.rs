@@ -167,6 +167,7 @@ pub struct Token {
     /// since 1970.
     pub expires_at_s: u64,
     /// `iat`, in seconds since 1970; 0 if the token has none.
+    /// So any revocation of a user's tokens also rejects those without `iat`, even new ones.
     pub issued_at_s: u64,
     /// The key that signed the token.
     pub key: KeyThumbprint,

@@ -4,7 +4,8 @@
 //! A *checkpoint* is the log position of every shard at one point in time. The meta group's leader
 //! takes one every few seconds, and lets each node run `archive_logs` for the entries since the
 //! previous one. [`Archive`] also holds the errors of the archive and of a standby, which the
-//! status of the cluster shows.
+//! status of the cluster shows. A *standby* is a read-only cluster that replays the archive of its
+//! *source*. A *promotion* makes it writable, and a *demotion* stops the writes of a source.
 //!
 //! Owner of the state: the archived position of each shard's log, as far as this node was told.
 //! Invariant: later entries stay in the log on this node, so that the next leader can copy them,
@@ -151,6 +152,7 @@ impl Archive {
 
     /// Whether the cluster writes a log archive. A standby begins its own with its promotion, and a
     /// restored cluster when it has applied the ledger.
+    /// The *ledger* lists erasures and bans, which the restored state may lack until then.
     pub fn is_on(&self) -> bool {
         let meta = self.cluster.meta();
         self.store.is_some() && !meta.is_standby() && !meta.awaits_ledger()
@@ -225,6 +227,8 @@ pub async fn archive_logs(
     mut checkpoints: Vec<ReplicaCheckpoint>,
     request: TakeCheckpoint,
 ) -> anyhow::Result<BackupArchived> {
+    // These are the positions of the previous checkpoint. This one may still fail, so the log keeps
+    // its entries until a later request confirms them.
     context.archive.set_archived(&request.archived);
     let copier = LogCopier {
         backup_store: context.archive.backup_store(&request.store)?,

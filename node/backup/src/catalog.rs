@@ -179,7 +179,7 @@ impl BackupStore {
     }
 
     /// Deletes backups of a cluster, and the files that no remaining backup refers to. Call
-    /// [`Self::check_deletion`] first.
+    /// [`Self::check_deletion`] first: a copy of the cluster may still need the files.
     ///
     /// # Errors
     /// When the store does not answer. Some files may already be deleted. The call may be repeated.
@@ -208,6 +208,7 @@ impl BackupStore {
         let mut whole = Vec::from([DELETED, CLAIMS].map(|name| self.path(&[cluster, name])));
         for name in self.directories(&[cluster]).await? {
             // No manifest lists the files of a running backup yet, so any file may be needed.
+            // The named backups are deleted all the same. A later call removes their files.
             if self.unfinished(cluster, &name).await? == Some(Unfinished::Running) {
                 return Ok(DeletionResult {
                     files: 0,

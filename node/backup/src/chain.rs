@@ -138,7 +138,8 @@ impl Position {
             _ => {}
         }
 
-        // The writer has recorded that entries before `next` are missing.
+        // `complete_since_*` names the checkpoint from which the archive has no known gap. The
+        // writer sets it to `next` itself if entries before `next` are missing.
         let has_restarted = match next.number {
             0 => next.complete_since_ms > self.at_ms,
             number => next.complete_since_number == number,
@@ -173,6 +174,7 @@ pub(super) fn unusable(number: u64, at_ms: i64) -> Checkpoint {
     Checkpoint {
         number,
         at_ms,
+        // `Checkpoint::continues` needs a backup's number between this one and `number`. None is.
         complete_since_number: u64::MAX,
         ..Checkpoint::default()
     }
@@ -220,7 +222,8 @@ impl BackupStore {
     }
 
     /// Visits the checkpoints after a position in order, and reads at most `checkpoints_max`. Returns
-    /// the break that has ended the visits, if any.
+    /// the break that has ended the visits, if any. Checkpoints that the base backup already covers
+    /// count as read, but are not visited.
     ///
     /// # Errors
     /// When the store does not answer, or a later release wrote a checkpoint.
@@ -429,7 +432,8 @@ impl BackupStore {
         };
 
         // The backups come oldest first. A gap after one of them also cuts off all older ones from
-        // the last checkpoint.
+        // the last checkpoint. `has_gap_after` reads what the backup's last verification has found,
+        // and `continues` has the gaps that the writer knew. Neither reads the chain.
         let mut times = Vec::new();
         for (name, backup) in self.undamaged(cluster).await? {
             if self.has_gap_after(cluster, &name).await? {

@@ -7,6 +7,9 @@
 //! it is a standby or demoted. The *role epoch* rises with each step, so shards can reject the
 //! commands of an earlier one.
 //!
+//! The *claims* are two files in the archive's store, by which a cluster and its standbys agree on
+//! one primary (`primary_fence`). The *streak* has the failures since the last success.
+//!
 //! Has no state: the meta group has the step, so the next leader repeats it and continues.
 
 use std::time::Duration;
@@ -132,6 +135,7 @@ pub async fn activate_recovered(context: &NodeContext, shard: ShardId) -> anyhow
 
     // `Discard` deletes the keys that only a standby has, and `Activate` allows writes. The default
     // clock sets no bound for message ids.
+    // `run_in_shard` repeats a step until it is complete, so the empty key is only the start.
     let clock = ShardClock::default();
     for step in [
         RoleStep::Discard { from: Bytes::new() },

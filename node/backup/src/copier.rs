@@ -49,6 +49,7 @@ const COPIES_CONCURRENT_MAX: usize = 2;
 const DELTAS_BYTES_MAX: u64 = 4 << 20;
 
 /// Existing files by name, each with the name of the backup that has it, and its size in bytes.
+/// The name of a chunk or a delta is the hash of its content, so equal names mean equal contents.
 type KnownFiles = HashMap<String, (String, u64)>;
 
 /// Where a [`Copier`] writes, and where it gets the segments.
@@ -148,6 +149,9 @@ impl ExistingFiles {
             let lost = BTreeSet::from_iter(unusable.iter().map(|file| file.name.as_str()));
             self.previous
                 .extend(parts.into_iter().flat_map(|part| part.chunks));
+
+            // Backups take turns to store a part of the slots in full, so that chains of deltas
+            // end. `allows_delta` is false for the chunks whose turn it is.
             self.previous.retain(|chunk| {
                 base.allows_delta(chunk, command.taken_at_ms)
                     && chunk.files().all(|(_, name, _)| !lost.contains(name))
@@ -311,6 +315,8 @@ impl Copier {
 
         self.bytes
             .fetch_add(location.total_bytes(), Ordering::Relaxed);
+
+        // `name` is that of the first file. `hash` is that of the content after all deltas.
         Ok(ChunkLocation {
             first_slot: chunk.slots.first.0,
             last_slot: chunk.slots.last.0,

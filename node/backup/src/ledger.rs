@@ -35,6 +35,7 @@ const GROUP_OBJECTS: u64 = 1_000;
 /// Maximum number of objects that are read at the same time.
 const READS_CONCURRENT_MAX: usize = 32;
 
+/// The directory of an object. The padding lets callers sort and compare directories as texts.
 fn group_of(number: u64) -> String {
     format!("{:09}", number / GROUP_OBJECTS)
 }
@@ -110,6 +111,8 @@ impl Ledger {
     /// changes.
     pub async fn append(&self, entries: Vec<LedgerEntry>) -> anyhow::Result<()> {
         let previous = self.last_objects().await?;
+        // If the ledger is lost and begins again, the nonce gives its objects other names. A
+        // restore then notices that its start is missing.
         let nonce = rand::random();
         let (name, bytes) = LedgerObject {
             previous,
@@ -131,6 +134,9 @@ impl Ledger {
             Some(name) => self.store.read(&self.path(name)).await?.map(|_| name),
             None => None,
         };
+        // Other objects with the named number are skipped, even if they were written later. Their
+        // writers listed the ledger before the named object existed, and had committed their
+        // entries by then. So the backup has those changes.
         let first = after.map_or(0, |after| after.number + 1);
         let mut files = BTreeSet::new();
         for group in self.groups().await? {
@@ -190,6 +196,7 @@ impl Ledger {
 }
 
 /// The objects among some files, in the order of their numbers.
+/// Names begin with the number, padded with zeros, so the order of the texts is that order.
 fn objects_among(files: &BTreeSet<String>) -> Vec<LedgerObjectName> {
     let names = files.iter().map(|file| LedgerObjectName::parse(file));
     names.flatten().collect()

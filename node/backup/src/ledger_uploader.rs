@@ -100,10 +100,12 @@ impl Uploader<'_> {
         finished.try_collect().await
     }
 
-    /// Takes the ledger jobs of the shards that this node leads.
+    /// Takes the ledger jobs of the shards that this node leads. No scan returns a job until its
+    /// [`Claim`] is dropped.
     async fn claim(&self) -> anyhow::Result<Vec<Claim>> {
         let mut claims = Vec::new();
         for replica in LocalReplicas::all(&*self.context.replicas) {
+            // A replica is *active* while it leads, and the cluster is no standby and not demoted.
             let may_have_jobs = replica.shard() != META_SHARD
                 && replica.is_active()
                 && !replica.reader().is_merged()
@@ -138,6 +140,7 @@ impl Uploader<'_> {
         };
 
         // Entries are final, so they wait while a copy of the cluster's disks uses the same store.
+        // A restore of the original must not erase the users whom the copy has erased.
         if !entries.is_empty() {
             ledger.check_uncontested(self.context).await?;
         }

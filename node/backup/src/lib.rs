@@ -164,6 +164,7 @@ pub enum Verification {
 }
 
 /// The directory of the parts of one attempt. An earlier attempt may have left others.
+/// `at_ms` is the attempt's time, which the manifest records.
 fn part_directory<'a>(cluster: &'a str, name: &'a str, at_ms: &'a str) -> [&'a str; 4] {
     [cluster, name, SLOTS, at_ms]
 }
@@ -297,6 +298,8 @@ impl BackupStore {
         Ok(manifest)
     }
 
+    /// The file of a part. `slots` are its first and its last slot, the hash values of the ids in
+    /// it.
     fn part_path(&self, cluster: &str, name: &str, at_ms: i64, slots: (u16, u16)) -> Path {
         let (at, file) = (at_ms.to_string(), format!("{}-{}.json", slots.0, slots.1));
         let [cluster, name, parts, attempt] = part_directory(cluster, name, &at);
@@ -313,6 +316,7 @@ impl BackupStore {
         let path = self.part_path(&manifest.cluster_id, name, manifest.at_ms, slots);
 
         // Manifests of release 0.4 list no hashes. Their parts are checked only by their slots.
+        // `parts` is sorted by slot, and `part_hashes` has the same order.
         let index = manifest.parts.binary_search(&slots).ok();
         let hash = index.and_then(|index| manifest.part_hashes.get(index));
         let part: Option<Part> = self.read_listed_json(&path, hash).await?;
@@ -338,6 +342,7 @@ impl BackupStore {
             let manifest = self.manifest(cluster, &name).await?;
             done.extend(manifest.map(|manifest| (name, manifest)));
         }
+        // This orders by the backups' numbers, and only then by their times.
         done.sort_by_key(|(_, manifest)| manifest.order());
         Ok(done)
     }

@@ -16,6 +16,9 @@
 //! failure, the next checkpoint includes the missing entries.
 //!
 //! Merges and demotions request further checkpoints between the regular ones.
+//!
+//! A *demotion* turns the cluster into a standby. A *fork* moves it to another directory of the
+//! store, because a copy of its disks uses the original one.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -78,6 +81,8 @@ pub async fn run_log_archiver(context: NodeContext, config: LogArchiveConfig) {
         let is_leader = context.replicas.get(META_SHARD);
         let is_leader = is_leader.is_some_and(|meta| meta.is_leader());
         // The archive is stored under the cluster's id, which does not exist before the cluster.
+        // A standby writes no archive, and neither does a restored cluster before it has applied
+        // the ledger.
         if !is_leader || !context.cluster.meta().exists() || !context.archive.is_on() {
             archiver = None;
             context.archive.metrics.lag_s.set(0);
@@ -273,6 +278,9 @@ impl LogArchiver {
         let number = next.number;
         // After a failure, the next attempt reads what the store has.
         self.last = None;
+
+        // A dated checkpoint has no number to reserve. `replaces` makes the reservation fail if
+        // another leader has made one meanwhile.
         if number > 0 {
             let reserve = OwnershipChange::ReserveCheckpoint {
                 fork: self.fork,
@@ -597,6 +605,8 @@ fn expired_backups(
     let base = before
         .enumerate()
         .max_by_key(|(index, (name, backup))| (backup.is_archive_base, is_undamaged(name), *index));
+
+    // All backups before the base have expired. Those that an operator has requested stay.
     let expired = base.map_or(0, |(index, _)| index);
     let old = done.into_iter().take(expired);
     let old = old.filter(|(_, backup)| backup.is_automatic);

@@ -39,6 +39,8 @@ use crate::{BackupStore, HEARTBEAT_INTERVAL, IN_PROGRESS, MANIFEST, NodeContext,
 /// Timeout for reaching a node. Other nodes lead the shards of an unreachable one, or will soon.
 const REACH_MAX: Duration = Duration::from_secs(2);
 /// Timeout of the steps during which shards are paused.
+/// Each node has its own, shorter limit (`PAUSE_MAX`), after which its shards continue. So a
+/// coordinator that fails cannot keep them paused.
 pub(super) const STEP_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of attempts to find all shards with a leader at the same time.
 const SNAPSHOT_ATTEMPTS_MAX: u32 = 20;
@@ -131,6 +133,8 @@ pub async fn make(
     reporter: &mpsc::Sender<BackupCreation>,
 ) -> anyhow::Result<Manifest> {
     let (backup_store, meta) = (BackupStore::open(&request.store)?, context.cluster.meta());
+    // A restored cluster first repeats the erasures and bans of the *ledger*. A backup before that
+    // would have users who must be erased.
     ensure!(
         !meta.awaits_ledger(),
         "the restored cluster still applies the ledger; wait until its nodes are ready"
@@ -290,8 +294,9 @@ fn sum(progress: &[BackupProgress]) -> BackupCreation {
 
 /// Snapshots of all shards at the same point in time.
 struct ClusterSnapshot {
+    /// The participating nodes; not the parts of the manifest.
     parts: Vec<Participant>,
-    /// The slots of each shard.
+    /// The first and the last slot of each shard. A *slot* is a hash value of ids.
     slots: Vec<(u16, u16)>,
     at: TimestampMs,
     /// See [`Manifest::erased_ms`].

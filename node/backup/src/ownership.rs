@@ -77,6 +77,8 @@ impl BackupStore {
     /// When the store does not answer, or shows a copy that the meta group has not recorded yet.
     pub async fn begin_use(&self, context: &NodeContext, url: &str) -> anyhow::Result<String> {
         let (meta, url) = (context.cluster.meta(), url.trim_end_matches('/').to_owned());
+        // The cluster writes markers only to the last few stores, which are listed oldest first.
+        // Adding a known store moves it to the end. Before version 2, the command does not exist.
         if meta.cluster_version >= ClusterVersion::V2
             && meta.ownership.backup_stores.back() != Some(&url)
         {
@@ -105,6 +107,7 @@ impl BackupStore {
         meta: &MetaState,
     ) -> anyhow::Result<Checkpoint> {
         let last = self.last_checkpoint(&meta.backup_directory()).await?;
+        // An empty archive counts as the checkpoint with number 0.
         let last = last.unwrap_or_default();
         let checkpoint = FoundCheckpoint {
             number: last.number,
@@ -121,8 +124,10 @@ impl BackupStore {
                 }
                 Ok(last)
             }
-            // A copy wrote it before an admin chose this cluster.
+            // It is too old to judge, or a copy wrote it before an admin chose this cluster. The
+            // result keeps only the number, and has the time 0.
             Verdict::Old => Ok(crate::chain::unusable(last.number, 0)),
+            // A copy has found this cluster, has written the checkpoint, or was chosen by an admin.
             Verdict::Contested | Verdict::Foreign | Verdict::Taken => {
                 let fork = meta.ownership.fork;
                 let report = OwnershipChange::ReportCheckpoint { fork, checkpoint };

@@ -38,7 +38,8 @@ use crate::archive::archive_logs;
 use crate::copier::{Copier, SegmentSource, Source, last_erasure};
 use crate::ownership::requested_directory;
 
-/// Maximum pause of the shards in each of two steps. Clients that send wait meanwhile.
+/// Time limit of each step during which shards are paused: the pause itself, the wait for the
+/// second command, and the snapshots or positions. Clients that send wait meanwhile.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// Timeout for the next command.
 const NEXT_COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -209,6 +210,8 @@ async fn take_checkpoint(
             last: shard.slots.last.0.into(),
         }),
         index: shard.index,
+        // A shard that is prepared for a merge has stopped, so the archive has all its entries. The
+        // next checkpoint may then lack this shard without a gap.
         is_prepared: shard.is_prepared,
     });
     let shards = shards.collect();

@@ -89,6 +89,8 @@ pub(super) async fn find_base(
     let mut search = Search::new(through_ms, base.at_ms, rising_since_number);
     let position = backup_store.position_of(&base, &base_name).await?;
     let visit = &mut |next: Checkpoint| search.visit(next);
+    // Visits the checkpoints after the base, without a limit on their number. `finish` decides
+    // whether a break in the chain matters for the target time.
     let broken = backup_store
         .follow(cluster, position, usize::MAX, visit)
         .await?;
@@ -227,6 +229,7 @@ impl LogReplay {
             };
             let chunks = backup_store.chunks_of(&log_replay.cluster, &part.chunks);
             let directory = scratch.join(format!("slots-{}", range.0));
+            // The filter accepts all keys.
             let files = fetch_state(backup_store, chunks, slots, &directory, |_| true).await?;
 
             // If the thread has failed, `end` returns its error.
@@ -296,6 +299,7 @@ async fn write_backup(
     name: &str,
     snapshots: Vec<ShardSnapshot>,
 ) -> anyhow::Result<Manifest> {
+    // The time at which the last erasure of users ended, as of the replayed state.
     let (erased_ms, snapshots) = last_erasure(snapshots).await?;
 
     // The copier takes the store and the directory from `from`, so these fields stay empty. It uses
@@ -312,6 +316,7 @@ async fn write_backup(
     let from = Source {
         backup_store: backup_store.clone(),
         cluster: base.cluster_id.clone(),
+        // The archive already has all segments of the cold tier that were not lost.
         segments: SegmentSource::None,
     };
     let copier = Copier::new(from, order, &snapshots).await?;
@@ -320,6 +325,7 @@ async fn write_backup(
     let mut slots: Vec<(u16, u16)> = slots.map(|slots| (slots.first.0, slots.last.0)).collect();
     slots.sort_unstable();
     for snapshot in snapshots {
+        // `None`: the part gets no log position from which the archive could continue.
         copier.copy_shard(snapshot, None).await?;
     }
 
@@ -333,6 +339,7 @@ async fn write_backup(
         is_archive_base: false,
         // The log archiver deletes it when it has expired.
         is_automatic: true,
+        // Backups take turns to store one range of slots in full instead of as deltas.
         turn: base.turn_at(last.at_ms),
         erased_ms,
         checkpoint: last.link(),

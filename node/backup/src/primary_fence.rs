@@ -95,7 +95,8 @@ async fn until_unclaimed(context: &NodeContext, meta: &MetaState) {
     }
 }
 
-/// Returns when another node runs replicas, which it does only after [`confirm_role`].
+/// Returns when another node runs replicas, which it does only after [`confirm_role`]. So a node
+/// can restart in a running cluster while the store is down.
 async fn until_other_node_runs(context: &NodeContext) {
     loop {
         let statuses = context.calls.statuses().await;
@@ -225,6 +226,7 @@ pub(super) async fn tell_source(context: &NodeContext) {
             continue;
         }
         streak.record(&write_claim(context, &meta, due).await);
+        // `streak` tracks consecutive failures. It has begun if the last write has failed.
         let interval = if streak.has_begun() {
             STANDBY_INTERVAL
         } else {

@@ -94,6 +94,8 @@ async fn check_segment(
         let Some(bytes) = backup_store.read(path).await? else {
             continue;
         };
+        // The check covers only the file's own structure and blocks. Its name alone says which
+        // segment it is.
         let check = bytes.clone();
         let check = move || carillon_cold_format::check(&check).is_ok();
         if tokio::task::spawn_blocking(check).await? {

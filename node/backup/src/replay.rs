@@ -113,6 +113,7 @@ impl Replay {
         // Nothing else slows the replay down, so it waits here until flushes and compactions have
         // caught up.
         while self.store.is_write_stalled() {
+            // True: the flush was not enough, and only compactions can end the stall.
             if self.store.flush_to_relieve_stall()? {
                 std::thread::sleep(WRITE_STALL_CHECK_INTERVAL);
             }
@@ -198,6 +199,8 @@ impl Shard {
         let commands = BatchReader::new(payload).with_context(damaged)?;
 
         let (slots, merges) = (self.state.slots(), self.state.merges());
+        // No device is connected here, so deliveries are left out. The state does not depend on
+        // them.
         let mut context = ApplyContext::new(shard, slots, commands.at(), &mut self.clock)
             .with_merge_state(merges)
             .with_batch_context(commands.batch_context())

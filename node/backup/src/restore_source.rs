@@ -69,6 +69,7 @@ pub async fn resolve_backup(
     }
 
     check(&name, &manifest, version, tenancy, own.has_cold_tier)?;
+    // This checks only that the files exist. The dry run also reads them.
     backup_store.check_files(&manifest, &name).await?;
 
     let replaces = match &config.replaces_cluster {
@@ -137,6 +138,7 @@ async fn check_replaced(config: &RestoreConfig, archive_store: Option<&str>) -> 
 }
 
 /// Whether `typed` is the start of the ID `other`, or begins or ends like it.
+/// The configuration has checked that `typed` has the form of an ID; an empty text would match all.
 fn is_similar(typed: &str, other: &str) -> bool {
     let (typed, other) = (typed.to_ascii_lowercase(), other.as_bytes());
     let (typed, length) = (typed.as_bytes(), typed.len().min(SIMILAR_CHARS_MIN));
@@ -236,6 +238,7 @@ pub(super) fn target_ms(config: &RestoreConfig) -> anyhow::Result<Option<i64>> {
 }
 
 /// The cluster and the name of the configured backup.
+/// The configuration accepts only `CLUSTER/NAME`, so `None` means that no backup is named.
 pub(super) fn configured_backup(config: &RestoreConfig) -> Option<(&str, &str)> {
     config.backup.as_deref()?.split_once('/')
 }

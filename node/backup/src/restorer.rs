@@ -159,6 +159,7 @@ impl BackupStore {
                 let content = Content::read(&name.context("invalid chunk name")?, &stored);
                 contents.push(content.with_context(|| format!("{path} is damaged"))?);
             }
+            // The first file is the chunk itself, and the others are its deltas.
             let content = contents.remove(0).with_deltas(&contents);
             content.with_context(|| format!("the deltas of {} are damaged", paths[0]))
         };
@@ -262,7 +263,8 @@ impl BackupStore {
         cold: &ColdTier,
         (which, of): (usize, usize),
     ) -> anyhow::Result<()> {
-        // Each replica starts with other segments, and skips those that another one has copied.
+        // Each replica starts with other segments, and skips those that another one has copied. It
+        // still checks all of them, so it does not depend on the other replicas.
         let first = segments.len() * which / of.max(1);
         segments.rotate_left(first);
         let copies = stream::iter(segments).map(async |segment| {

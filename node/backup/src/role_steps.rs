@@ -122,9 +122,10 @@ struct Claim {
 pub(super) enum Subject {
     /// The final checkpoints of a demotion. A standby claims them, or the demoted cluster.
     Demotion(RoleEpoch),
-    /// Its role as the primary.
+    /// Its role as the primary. A promoted standby claims it, and the old primary stops serving
+    /// when it finds the claim.
     Primary,
-    /// To be its first standby.
+    /// To be its first standby. The claim tells the primary that it has had a standby.
     Standby,
 }
 

@@ -43,7 +43,7 @@ const NODE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// which the file's entries refer.
 ///
 /// # Errors
-/// [`NeedsBackup`] if the file is missing or damaged.
+/// [`NeedsBackup`] if the file is missing or damaged, or else the error of the last attempt.
 pub(super) async fn copy_on_next_node(
     context: &NodeContext,
     turns: &AtomicUsize,
@@ -137,6 +137,8 @@ pub async fn copy_source_file(
         SourceFileKind::Unspecified => bail!("the request names no kind of file"),
     };
 
+    // A *chunk* is a file of keys and values. A *delta* has the bytes in which it differs from that
+    // of the previous backup. Only state has deltas, and the request lists the oldest first.
     let mut paths = vec![path.clone()];
     for delta in &request.deltas {
         paths.push(backup_store.path(&[source, &delta.backup, STATE, &delta.name]));
@@ -217,6 +219,7 @@ fn convert_chunk(
         // Extend the last command if the key fits, keeps its slots ascending, and belongs to the
         // same shard of the standby. The standby may have other shards than the source.
         let bytes = key.len() + value.len();
+        // `routing` has the shard of each slot, with the slot as the index.
         let shard = routing.get(usize::from(slot.0));
         match contents.puts.last_mut() {
             Some(put)

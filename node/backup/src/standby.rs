@@ -222,6 +222,7 @@ impl<'a> Follower<'a> {
         let awaiting = |after| Next::Step(StandbyStep::AwaitingBackup { after });
         let next = match &standby.step {
             StandbyStep::Promoting { .. } => return self.promote().await,
+            // The shards hold a restored backup. They replay nothing, and wait for the promotion.
             StandbyStep::Restored => return Ok(Next::Wait),
             StandbyStep::AwaitingBackup { after } => {
                 return self
@@ -270,7 +271,8 @@ impl<'a> Follower<'a> {
     }
 
     /// Whether a base backup is after the standby's position, whose time is `after`. Any one is after
-    /// the time 0. `cause` has stopped the standby, if that was a break of the chain.
+    /// the time 0. `cause` has stopped the standby, if that was a break of the *chain*: the
+    /// archive's numbered checkpoints, which are linked by their hashes.
     fn is_after(&self, base: &Manifest, after: TimestampMs, cause: Option<Cause>) -> bool {
         // Usually the place in the chain decides, because a clock may be wrong. But after the
         // source has lost or replaced checkpoints, it uses their numbers again. Then only the times
@@ -450,6 +452,7 @@ impl<'a> Follower<'a> {
             None => store.last_id(self.source).await?,
         };
         *self.timer.target.lock() = target;
+        // An archive without checkpoints has the target `None`, which each position has reached.
         Ok(Some(chain_position(&self.standby.position).id()) >= target)
     }
 
@@ -564,6 +567,7 @@ impl<'a> Follower<'a> {
 
     async fn promote(&self) -> anyhow::Result<Next> {
         let (router, meta) = (&self.context.router, self.meta);
+        // This tells the source to stop serving, and fails if another standby has taken over.
         primary_fence::claim_before_promotion(self.context, meta, self.standby).await?;
         // `Discard` deletes the staged entries, and returns a clock after those of all shards. The
         // ids of the shards here may be those of other shards of the source. So all continue from

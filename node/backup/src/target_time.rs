@@ -30,7 +30,7 @@ const AFTER_END_MS_MAX: i64 = 60_000;
 const DATED_DISTANCE_MS_MAX: i64 = 70_000;
 
 /// Says how to restore the last good checkpoint. The time is in whole seconds, unless that would name
-/// the next checkpoint.
+/// the next checkpoint. `next_ms` is the time of that one; with `None` the time is always rounded.
 pub(super) fn advice_to_accept(last_good_ms: i64, next_ms: Option<i64>) -> String {
     // Round up to a whole second, which still selects the last good checkpoint.
     let rounded_ms = last_good_ms + (-last_good_ms).rem_euclid(NAMES_WITHIN_MS);
@@ -42,9 +42,10 @@ pub(super) fn advice_to_accept(last_good_ms: i64, next_ms: Option<i64>) -> Strin
 /// The search for the target time. It visits the checkpoints after a base backup, in the order of the chain.
 pub(super) struct Search {
     target_ms: i64,
+    /// The time of the base backup. It is the state after 0 checkpoints.
     base_ms: i64,
     /// From the checkpoint with this number on, the times only rise. So the search can stop at the
-    /// first of them that is after the target.
+    /// first of them that is after the target. `u64::MAX` if that is unknown.
     rising_since_number: u64,
     seen: Vec<Checkpoint>,
 }
@@ -79,7 +80,9 @@ impl Search {
             .map_or(self.base_ms, |last| last.at_ms)
     }
 
-    /// The period in which the state after this many checkpoints was at most one interval old.
+    /// The target times that select the state after this many checkpoints. In that period the state
+    /// lacks at most the changes of one interval between checkpoints. `is_broken` means that the
+    /// chain has a gap after the last visited checkpoint.
     fn period(&self, count: usize, is_broken: bool) -> Range<i64> {
         let from_ms = self.time_ms(count);
         let named_ms = from_ms + NAMES_WITHIN_MS;
@@ -95,6 +98,7 @@ impl Search {
                 let is_far = next.at_ms - next.previous_ms > DATED_DISTANCE_MS_MAX;
                 let assumed = (next.number == 0 && is_far).then_some(from_ms);
                 let stalled_since_ms = next.stalled_since_ms.or(assumed);
+                // Even if the stall began at once, the checkpoint keeps the time that names it.
                 stalled_since_ms.map_or(next.at_ms, |since_ms| {
                     since_ms.max(named_ms).min(next.at_ms)
                 })

@@ -8,6 +8,9 @@
 //! A backup's *parts* list its files: *chunks* of keys and values, their *deltas*, and *segments*
 //! with old messages. A file's *owner* is the backup whose directory has it.
 //!
+//! The *log archive* continues a *base* backup with a chain of *checkpoints*, each with the log
+//! entries since the previous one. A restore replays them to reach a later time.
+//!
 //! Has no state: the results of verifications are files in the store.
 
 use std::collections::hash_map::Entry;
@@ -43,7 +46,8 @@ pub(super) struct BackupFile {
     pub kind: &'static str,
     pub name: String,
     pub bytes: u64,
-    /// See [`Segment::hash`]. Empty for the state, whose names are hashes.
+    /// See [`Segment::hash`]. Empty for the state, whose names are hashes. Also empty for a segment
+    /// whose hash is unknown; then only its format and size are checked.
     pub hash: String,
 }
 
@@ -253,6 +257,7 @@ impl BackupStore {
     }
 
     /// Removes the marks of damage from these files, because they were put back.
+    /// The caller must have read all of them and found them intact.
     async fn unmark(&self, cluster: &str, files: &BTreeSet<BackupFile>) -> anyhow::Result<()> {
         for file in self.unusable(cluster, files).await? {
             self.remove(&self.damage_path(cluster, &file)).await?;
@@ -277,6 +282,7 @@ impl BackupStore {
         let files = files_of(&parts);
         let mut is_intact = problems.is_empty();
         for problem in problems {
+            // A part is none of the counted files, so its problem comes without progress.
             report(0, 0, Some(problem));
         }
 
@@ -368,6 +374,8 @@ impl BackupStore {
         if !manifest.is_archive_base || !damaged_parts.is_empty() {
             return Ok(None);
         }
+        // The list is oldest first, so `find` returns the nearest later base. A damaged backup is
+        // no base: a restore must replay the archive past it.
         let mut later = self.undamaged(cluster).await?.into_iter();
         let next = later.find(|(_, next)| next.is_archive_base && next.order() > manifest.order());
         let end = next.map(|(_, next)| CheckpointId::before(&next));
@@ -381,6 +389,7 @@ impl BackupStore {
             ControlFlow::Continue(())
         };
         let position = self.position_of(manifest, name).await?;
+        // No limit on the number of checkpoints: `visit` stops at `end`.
         let broken = self.follow(cluster, position, usize::MAX, visit).await?;
         // A restart of the chain is no loss of the store: the source has recorded the gap itself, or the
         // archive began after this backup.

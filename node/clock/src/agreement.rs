@@ -10,7 +10,10 @@
 //!
 //! For example, a request leaves at monotonic time 100, and the answer "5,000" arrives at 130. The offset
 //! of the other clock then lies in the span from 4,870 to 4,900. The **reference nodes** are the nodes
-//! whose clocks count.
+//! whose clocks count: the voters of the meta group, and its learners if only one node votes.
+//!
+//! The caller must update far more often than `GAP_MS_MIN` and `ANSWER_AGE_MS_MAX`. The peer crate
+//! compares the clocks each 250 ms, and each 25 ms while the time is not trusted.
 //!
 //! Invariant: while a majority of the reference nodes answers, a majority of their wall clocks may
 //! be at or after the cluster time, and a majority at or before it. The only exception is a jump
@@ -373,6 +376,8 @@ impl Agreement {
         match &mut self.basis {
             // A start with clocks that disagree: wait for more answers, then take the earliest.
             Basis::Unknown { waiting_since_ms } if !majority.agrees => {
+                // `Assumed` is trusted, so the node can work. But its answers offer no cluster time
+                // to other nodes.
                 if lasted_ms(waiting_since_ms, true, now) >= Some(DISPUTE_MS_MAX) {
                     self.estimate.offset_ms = possible.low_ms;
                     self.basis = Basis::Assumed;

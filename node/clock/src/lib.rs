@@ -1,6 +1,6 @@
 //! The cluster time: the time that a majority of the nodes' wall clocks considers possible.
 //!
-//! Everything in a node reads the time here, so a wrong wall clock affects nothing
+//! Everything in a node reads the time here, so a wrong wall clock dates nothing wrongly
 //! (`docs/internals/decisions/0053-cluster-time.md`). [`Agreement`] decides, `machine` reads the
 //! clocks, and `carillon-peer` asks the other nodes.
 //!
@@ -177,6 +177,7 @@ pub fn offset_ms() -> i64 {
 
 /// Begins a comparison with these nodes, which may include this one. Returns the value for the
 /// requests: [`ClockAnswer::asked_ms`].
+/// `None` before [`start`].
 pub fn begin_comparison(references: BTreeSet<NodeId>) -> Option<i64> {
     Some(CLOCK.get()?.update(|agreement, now| {
         agreement.set_references(references);

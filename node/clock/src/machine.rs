@@ -15,7 +15,7 @@ const READ_ATTEMPTS_MAX: u32 = 3;
 pub(super) struct MachineClocks {
     started: Instant,
     /// The monotonic time at the start. It is random, so that an answer to an earlier process of
-    /// this node matches no request.
+    /// this node matches no request. The range of 2^40 ms, about 35 years, is far from an overflow.
     origin_ms: i64,
 }
 

@@ -13,12 +13,14 @@ use crate::Decode;
 /// The maximum length of an encoded `u64` varint, in bytes.
 pub(crate) const VARINT_BYTES_MAX: usize = 10;
 /// How many lists and boxes may contain each other.
+/// The limit keeps damaged bytes from overflowing the stack. Lowering it could make stored values
+/// unreadable.
 const DEPTH_MAX: u8 = 16;
 
 const END: &str = "unexpected end of data";
 
 /// A log entry or a record that cannot be decoded: it is damaged, or a newer release wrote it. The
-/// node exits on this error.
+/// caller decides what follows: bytes from a client, such as a page token, cause this error, too.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
     "cannot decode {what}: {why} at byte {at}; the data is damaged, or a newer release wrote it"
@@ -83,8 +85,8 @@ impl<'a> Reader<'a> {
     }
 
     /// The same reader for values from outside the state, such as queries and page tokens. Each id
-    /// must then follow all rules of its type, while a stored id is checked less strictly. It is
-    /// copied, so that it does not keep a shared buffer alive.
+    /// must then follow all rules of its type, while a stored id need only be ASCII of a valid
+    /// length. Each id is also copied, so that it does not keep a shared buffer alive.
     #[must_use]
     pub fn checking_ids(self) -> Self {
         Reader {
@@ -185,6 +187,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the flags of a struct.
+    /// Its `bool` and `Option` fields share one varint, with one bit each. `COUNT` must be below
+    /// 64, or the shift overflows.
     #[doc(hidden)]
     #[inline]
     pub fn flags<const COUNT: usize>(&mut self) -> Result<[bool; COUNT], DecodeError> {

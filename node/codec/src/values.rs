@@ -1,8 +1,10 @@
 //! The binary forms of the types of the standard library, and of [`Bytes`].
 //!
-//! These forms are on disk, so they never change. Integers are varints, and lists and texts begin
-//! with their length. Inside a derived struct, a `bool` or an `Option` uses a bit of the struct's
-//! flags instead of the form here.
+//! These forms are on disk, so they never change. Integers are varints, except `u128`, which has
+//! 16 bytes. Lists and texts begin with their length, and arrays have none.
+//!
+//! Inside a derived struct, a `bool` or an `Option` uses a bit of the struct's flags instead of the
+//! form here.
 //!
 //! Damaged bytes must not overflow the stack. So `Box` and `Vec`, through which a type can contain
 //! itself, count the depth with `Reader::nested`. `Arc` does not, so no type may contain itself
@@ -243,6 +245,7 @@ impl<T: Encode> Encode for Vec<T> {
 
 impl<T: Decode> Decode for Vec<T> {
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        // Each item must have at least one byte, or `count` could reject a valid list.
         let count = reader.count()?;
 
         // `count` is at most the number of remaining bytes, but an item may be far larger in

@@ -134,6 +134,8 @@ impl DiskBlockCache {
     /// Deletes all blocks. Blocks the thread. An erasure of users calls this, because the blocks
     /// may have their messages.
     pub fn clear(&self) -> io::Result<()> {
+        // The lock waits for the running writes, so the loop below finds their files. Later writes
+        // see the new generation, and store nothing that was read before it.
         let no_writes = self.writes.write();
         self.generation.fetch_add(1, Ordering::Release);
         drop(no_writes);
@@ -141,6 +143,7 @@ impl DiskBlockCache {
         self.files.clear();
         for file in std::fs::read_dir(&self.directory)? {
             match std::fs::remove_file(file?.path()) {
+                // An eviction or `remove` may delete a file at the same time.
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }

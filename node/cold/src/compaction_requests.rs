@@ -7,6 +7,10 @@
 //!
 //! Owner of the state: [`CompactionRequests`], the pending requests of each shard. The leader of a
 //! shard adds them, and the background job that compacts segments completes them.
+//!
+//! The number must be new for each request, so the caller draws it at random. A reused one would
+//! get the old result. Requests are only in memory: after a restart or on a new leader, the
+//! repeated call adds its request again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -148,7 +148,8 @@ fn blocks_of(
 /// The cold tier: old messages as segments in an object store.
 pub struct ColdTier {
     config: ColdConfig,
-    /// Minimum age of offloaded messages.
+    /// Minimum age of offloaded messages. It is at least the lifetime of inbox entries, so a
+    /// device that catches up needs no cold read.
     offload_after_min: Duration,
     store: Arc<dyn ObjectStore>,
     /// The prefix of all paths.
@@ -342,6 +343,8 @@ impl ColdTier {
             }
         }
 
+        // Taken before the read. If an erasure clears the cache meanwhile, `insert` drops these
+        // bytes, which may have erased messages.
         let generation = self.disk_cache.as_ref().map_or(0, |disk| disk.generation());
         let range = place.at..place.at + place.bytes();
         let path = self.path(place.segment)?;

@@ -133,10 +133,12 @@ impl ColdTier {
     }
 
     /// Removes the lost segments that are not `needed`, and those that are intact again.
+    /// `needed` must have all segments that are still in use, or their loss is no longer reported.
     pub async fn review_lost(&self, needed: &BTreeSet<SegmentId>) {
         self.lost.0.lock().retain(|id, _| needed.contains(id));
         let lost = self.lost.0.lock().clone();
         for (segment, known) in lost {
+            // This fails only before the node has joined a cluster, and then for all segments.
             let Ok(path) = self.path(segment) else { return };
 
             // Still missing, unreachable, or the same damaged file as at the last review.
@@ -178,6 +180,7 @@ impl ColdTier {
 fn damaged(segment: SegmentId, why: &str) -> ColdError {
     ColdError::Damaged {
         segment,
+        // The offset of the damage. These checks are about the whole file.
         at: 0,
         why: why.to_owned(),
     }

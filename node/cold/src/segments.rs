@@ -48,7 +48,8 @@ impl ColdTier {
         self.metrics.upload_failures.inc();
     }
 
-    /// Reads the index of a segment. Records no loss.
+    /// Reads the index of a segment. Unlike a read of messages, it does not call `record_loss`, so
+    /// the node does not remember a missing or damaged segment as lost.
     ///
     /// # Errors
     /// When the store does not return it, or it is damaged.

@@ -67,7 +67,8 @@ impl ColdTier {
     ) -> anyhow::Result<u64> {
         let which = OffloadCriteria {
             // A retried send is recognized only while its message is in the state, so recent
-            // messages stay. The zero leaves out the other minimum, `clients.inbox_ttl`.
+            // messages stay. The argument is the inbox's lifetime, `clients.inbox_ttl`, which is a
+            // second minimum for the configured age. Zero leaves it out.
             before: clock::ago(ColdConfig::offload_after_min(Duration::ZERO)),
             hot_entries_min: self.config.hot_entries_min,
             range_entries_min: MESSAGE_RANGE_ENTRIES_MIN,
@@ -109,7 +110,9 @@ impl ColdTier {
     }
 
     /// Uploads a segment with the collected messages, and offloads them. Returns the number of
-    /// offloaded messages.
+    /// offloaded messages. The caller holds `upload_lock`, from before it collects the messages.
+    ///
+    /// If no range is offloaded, the segment stays without references, and the collector deletes it.
     ///
     /// # Errors
     /// When the object store rejects the upload, or returns other data than was uploaded.
@@ -166,6 +169,7 @@ impl ColdTier {
     ) -> anyhow::Result<()> {
         let path = self.writable_path(segment)?;
         let length = bytes.len() as u64;
+        // A segment never changes, because the state has offsets into it.
         let once = PutOptions::from(PutMode::Create);
         failpoint::hit("cold.upload");
         self.store

@@ -19,7 +19,7 @@ const COMPACTION_RATE_BYTES_PER_S_MIN: u64 = 8_000_000;
 /// With a smaller queue, every large message would overflow it, and make the client read its missed
 /// messages again (`Resync`).
 const SESSION_QUEUE_BYTES_MIN: u64 = 64 << 10;
-/// Minimum of heartbeats and timeouts: shorter heartbeats and answers are not possible.
+/// Minimum of heartbeats and timeouts. A shorter one would expire during ordinary network delays.
 const TIMEOUT_MIN: Duration = Duration::from_millis(100);
 /// Minimum of a caller's budget of bytes: the largest response must fit, also as JSON.
 const BUDGET_BYTES_MIN: u64 = 8 << 20;
@@ -251,6 +251,7 @@ impl Config {
         for (field, url) in urls {
             let uri: Option<http::Uri> = url.and_then(|url| url.parse().ok());
             let scheme = uri.as_ref().and_then(http::Uri::scheme_str);
+            // The message recommends https, but http is accepted, too.
             if url.is_some() && !matches!(scheme, Some("http" | "https")) {
                 return invalid(field, "must be https://HOST/PATH".to_owned());
             }
@@ -488,6 +489,7 @@ impl Config {
         self.clients.rate_limits()?;
         self.clients.consent_rules()?;
         self.clients.locked_fields()?;
+        // The argument says whether the node listens at the section's port.
         self.web.validate(self.listen.web.is_some())?;
         self.console.validate(self.listen.console.is_some(), mode)?;
 

@@ -81,6 +81,8 @@ pub struct ConsentRules {
 
 impl ConsentRules {
     /// Whether the rules apply to a caller: to all but application backends and operators.
+    /// `Console` is a person in the web console. Such a caller has no default limits, only
+    /// configured ones.
     pub fn apply_to(caller: &Caller) -> bool {
         match caller {
             Caller::User(_) | Caller::Console(_) | Caller::Anyone => true,

@@ -106,6 +106,7 @@ impl Default for ConsoleConfig {
 }
 
 impl ConsoleConfig {
+    /// `is_listening`: whether `listen.console` is set. The error is that of the first broken rule.
     pub(super) fn validate(&self, is_listening: bool, mode: Mode) -> Result<(), ConfigError> {
         let (oidc, url) = (self.oidc.as_ref(), self.url.as_deref());
         let has_login = self.session_keys.is_some() || url.is_some() || oidc.is_some();
@@ -151,6 +152,8 @@ impl ConsoleConfig {
                 "is missing: the identity provider sends people back to this address",
             ),
             (
+                // `key_url` also accepts HTTP on the same machine. With HTTP to another host, the
+                // network could replace the keys of the provider.
                 oidc.is_none_or(|oidc| key_url(&oidc.issuer).is_some()),
                 "console.oidc.issuer",
                 "must be https://HOST/PATH",

@@ -16,6 +16,9 @@ use carillon_proto::capacity::{DEFAULT_STREAMS_MAX, streams_in};
 use crate::search::MEMORY_BYTES_MIN as SEARCH_BYTES_MIN;
 use crate::{ClientConfig, Config, LogConfig, StoreConfig};
 
+// The divisors for the disk leave the default sizes of the log and the memtable unchanged from
+// 4 GiB on. The tests check that, and that half of the reserve holds all memtables.
+
 /// Maximum size of a log segment: the disk's size divided by this.
 const SEGMENT_PARTS: u64 = 64;
 /// Maximum size of the memtable, as such a part of the disk.
@@ -60,6 +63,8 @@ pub fn fit_memory(config: &mut Config, memory_bytes: u64) {
         *size = max.min(*size);
     }
 
+    // `streams_in` gives the program and its streams half of the memory. The sizes that this
+    // function fits add up to at most 15/32 of it.
     let streams = streams_in(memory_bytes) as usize;
     clients.connections_max = Some(clients.connections_max().min(streams));
     clients.sessions_max = Some(clients.sessions_max().min(streams));

@@ -70,6 +70,7 @@ pub fn key_url(text: &str) -> Option<Uri> {
 
 /// Whether a text is a name followed by `:`. The name has no `:`, so no such prefix begins with
 /// another one.
+/// So two different prefixes never give the same user id.
 fn is_prefix(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let name = text.strip_suffix(':').unwrap_or_default();
@@ -163,6 +164,7 @@ impl IssuerConfig {
 }
 
 /// Checks the issuers. `has_jwks` and `jwks_issuer` describe the one of `auth.jwks`.
+/// Prefixes need not be unique: issuers with the same prefix, or an empty one, share their users.
 pub(crate) fn validate(
     all: &[IssuerConfig],
     has_jwks: bool,

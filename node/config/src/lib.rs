@@ -734,6 +734,7 @@ impl Config {
 
     /// Sets the limits of connections and streams that are not configured, for a machine with this
     /// much memory.
+    /// Call it before [`Self::fit_memory`], after which both limits look configured.
     pub fn fit_default_streams(&mut self, memory_bytes: u64) {
         fit::fit_default_streams(&mut self.clients, memory_bytes);
     }
@@ -747,6 +748,7 @@ impl Config {
     pub fn load(path: &Path, mode: Mode) -> Result<Self, ConfigError> {
         let environment = config::Environment::with_prefix(ENVIRONMENT_PREFIX);
         let mut config = Self::read(path, environment)?;
+        // The lookup sets `placement.zone`, so it precedes the validation.
         config.placement.look_up_zone()?;
         config.validate(mode)?;
         Ok(config)
@@ -826,6 +828,7 @@ impl Config {
     }
 
     /// The registry entry of this node.
+    /// `identity` is the random text that the node creates when its disk is empty.
     pub fn node_info(&self, identity: &str) -> NodeInfo {
         NodeInfo {
             node_id: self.node(),

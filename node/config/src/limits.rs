@@ -18,6 +18,7 @@ const FIELD: &str = "clients.limits";
 
 /// Whether a method may have its own rate limit. Those that send messages may not: messages have
 /// limits of their own.
+/// The same holds for any other method that does not count against the quota of calls.
 fn has_calls(method: &str) -> bool {
     let method = Method::at(&format!("/{CHAT}/{method}"));
     method.is_some_and(|method| method.quota() == Quota::Calls)
@@ -49,6 +50,7 @@ impl LimitConfig {
             {
                 // The id is parsed only to validate it. The limits are looked up by its bytes.
                 UserId::copied(user).map_err(|error| error.to_string())?;
+                // A value that the entry omits falls back to the general limit.
                 let share = UserRateLimits {
                     sends_per_s,
                     calls_per_s,

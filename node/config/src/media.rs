@@ -91,6 +91,7 @@ impl MediaConfig {
 
     /// The budget of a caller; `None`: no limit. Application backends and operators have no limit.
     pub fn budget(&self, caller: &Caller) -> Option<UploadBudget> {
+        // `validate` limits `upload_bytes_max` to 5 GiB, so this cannot overflow.
         let usual = LARGEST_FILES_PER_DAY * self.upload_bytes_max;
         let bytes_per_day = match caller {
             Caller::User(_) | Caller::Console(_) => self.upload_bytes_per_day.unwrap_or(usual),

@@ -261,6 +261,7 @@ impl PushAppConfig {
             let is_valid = url.parse::<Uri>().is_ok_and(|uri| {
                 let is_listed = uri.host().is_some_and(|host| allowed.has_host(host));
                 let scheme = uri.scheme_str();
+                // The node appends a path to this URL, which would become part of a query.
                 uri.query().is_none()
                     && (scheme == Some("https") || (scheme == Some("http") && is_listed))
             });

@@ -21,12 +21,14 @@ const WORK_MS_DEFAULT: u32 = 100;
 /// The work that each call of a user's own `calls_per_s` may cause, in milliseconds.
 const WORK_MS_PER_CALL: u32 = WORK_MS_DEFAULT / CALLS_DEFAULT;
 /// Frames per second that a node reads from the streams of a user, besides those for messages.
+/// Above the limit, the gateway pauses its reads, and rejects nothing.
 const FRAMES_BASE: u32 = 1_000;
 /// Further frames for each message that the user may send. The gateway counts each 4 KiB as one
 /// more frame, so the largest message counts as 17.
 const FRAMES_PER_SEND: u32 = 50;
 /// The bytes that a user stores through a node before they count against the daily budget of stored
-/// bytes. Small writes thus need no command that charges that budget in the user's shard.
+/// bytes. Small writes thus need no command that charges that budget in the user's shard. The rate
+/// is in bytes, and amounts to about 1.3 MiB a day on each node.
 const STORAGE_ALLOWANCE: Rate = Rate {
     per_second: 16,
     burst: 256 << 10,
@@ -152,7 +154,9 @@ impl RateLimits {
             Caller::Backend(_) | Caller::Operator(_) | Caller::Local => return None,
         };
 
-        // `usual` is the default for users with a token. In both values, 0 means no limit.
+        // `usual` is the default for users with a token. In both values, 0 means no limit. `own` is
+        // meaningless if `id` is a conversation's id or a method's key, so those arms do not use
+        // it.
         let own = self.user_overrides(id);
         let (configured, usual) = match what {
             RateLimitKey::Send => (own.sends_per_s.or(self.sends_per_s), SENDS_DEFAULT),

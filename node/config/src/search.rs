@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use crate::ConfigError;
 
-/// The index needs at least this much memory to write segments of a useful size.
+/// The smallest memory budget that tantivy, the search library, accepts for an index writer.
 pub(super) const MEMORY_BYTES_MIN: usize = 15_000_000;
 /// Maximum number of languages. Each of them adds a stem of each word to the index.
 const LANGUAGES_MAX: usize = 8;

@@ -123,6 +123,7 @@ impl AuthConfig {
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
         // These fields describe only the tokens of `jwks`. Without it they would have no effect,
         // although they seem to restrict the tokens of `issuers`.
+        // `user_claim` always has a value, so it counts as set only if it is not the default.
         let has_own_claim = self.user_claim != USER_CLAIM && !self.issuers.is_empty();
         for (field, is_set) in [
             ("auth.issuer", self.issuer.is_some()),

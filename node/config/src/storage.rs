@@ -3,6 +3,9 @@
 //! The **log** has the Raft entries of all shards of a node, in files called segments. The
 //! **state** is the result of applying them. A **flush** writes the state to disk, and only then
 //! may the log purge these entries.
+//!
+//! On a small disk, `fit.rs` reduces the sizes of segments, flushes, retained entries, the memtable
+//! and the hot state. So a node may run with less than these values.
 
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};

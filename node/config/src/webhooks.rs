@@ -2,6 +2,9 @@
 //!
 //! An **event** tells the backend what has happened, afterwards. A **review** asks it before a text
 //! is stored, while the sender waits, so its timeout is shorter.
+//!
+//! `failure_policy` applies only during an outage, which a fixed probe message confirms. So a
+//! sender cannot bypass the review with a message on which the backend fails.
 
 use std::path::PathBuf;
 use std::time::Duration;

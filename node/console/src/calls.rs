@@ -86,6 +86,7 @@ async fn try_answer(console: &Console, request: Request) -> Result<Vec<u8>, Stat
     if matches!(method.name(), "GetMediaUrls" | "ReadMedia") {
         let user = parts.headers.get(USER_METADATA_KEY);
         let user = user.and_then(|user| user.to_str().ok()).unwrap_or_default();
+        // `agent` is the user as whom the call has run. It is set only for support content.
         let agent = (content == Content::OfSupport).then_some(user);
         console.replace_urls(&session, agent, &parts.headers, &request, &mut response);
     }
@@ -134,7 +135,8 @@ fn redact(
     request: &DynamicMessage,
     response: &mut DynamicMessage,
 ) {
-    // An agent may read the support conversations of other users. Their shards check the team.
+    // `is_open` means readable: a support conversation whose customer is not this person. Its shard
+    // checks that the agent is in the team.
     let is_open = |id: &str| session.may_answer(id);
     match content {
         Content::Shown | Content::WithReason => {}

@@ -32,7 +32,8 @@ fn owner(session: &ConsoleSession) -> String {
 
 impl Console {
     /// Replaces the store's URLs in a response of `ReadMedia` or `GetMediaUrls` with the console's.
-    /// The URLs of an `agent` name that user, whose access each download checks.
+    /// `agent` is the user as whom a support agent acts. Each download checks that user's access.
+    /// A moderator has `None`, and may read each file. The URLs keep the order of the request.
     pub(crate) fn replace_urls(
         &self,
         session: &ConsoleSession,

@@ -9,8 +9,8 @@
 //! - `permissions`: who may call what. `redaction`: what a response must not contain.
 //! - `calls`: applies both to calls and to an agent's stream. `files`: serves uploaded files.
 //!
-//! Owner of no state, except the provider's endpoints. Invariant: no call reaches a service unless
-//! the policy of its method allows it.
+//! Owner of no state, except the identity provider's endpoints. Invariant: no call reaches a
+//! service unless the policy of its method, in `permissions`, allows it.
 
 mod browser;
 mod calls;

@@ -76,6 +76,7 @@ pub(crate) fn is_about(message: &DynamicMessage, is_open: &dyn Fn(&str) -> bool)
 
 /// `is_closed` says that an enclosing message has a closed type, which extends to all within it.
 fn hide_within(message: &mut DynamicMessage, is_closed: bool, is_open: &dyn Fn(&str) -> bool) {
+    // A message of an open conversation stays whole. The messages within it are not checked.
     if is_about(message, is_open) {
         return;
     }
@@ -92,6 +93,7 @@ fn hide_within(message: &mut DynamicMessage, is_closed: bool, is_open: &dyn Fn(&
 
 /// Removes the ids of users and conversations from a response of the admin API. The ids of nodes
 /// and shards are numbers, so they stay. So do those of clusters.
+/// The caller applies it to each session without the admin role.
 pub(crate) fn hide_chat_ids(message: &mut DynamicMessage) {
     let is_hidden = |field: &FieldDescriptor| {
         let name = field.name();

@@ -3,6 +3,9 @@
 //! A session is only a signed cookie with the person's name and roles. No node stores it, so the
 //! console also works while the cluster has no quorum. A **link** is a token for one login, which
 //! `carillon console` gets from a node with an operator's certificate.
+//!
+//! The handlers do not check the request's origin. `browser::protect` does that for all routes, so
+//! another site cannot begin or end a session.
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
 //! The controller: decides what the leader of the meta group does next.
 //!
-//! The **meta group** is the Raft group that stores the shard map. The map's **epoch** grows with
-//! each change. A **blocker** is a text that tells operators what the plan waits for.
+//! The **meta group** is the Raft group that stores the shard map. The map's **epoch** is its
+//! version: a command that names an older one is rejected. A **blocker** is a text that tells
+//! operators what the plan waits for. A **move** adds, removes or replaces one replica of a shard.
 //!
 //! [`plan`] gets the replicated state and an observation of the nodes and Raft groups, and returns
 //! the steps to take. It owns no state and reads no clock. The caller observes, plans and executes
@@ -77,8 +78,8 @@ use crate::placement::Constraints;
 
 /// The maximum number of blockers in a plan.
 pub const BLOCKERS_MAX: usize = 64;
-/// The pause before a split for size or load, in milliseconds. Loads are averages over about a
-/// minute.
+/// The time after the last split in which no split for size or load starts, in milliseconds. Loads
+/// are averages over about a minute, so they are too high just after a split.
 pub const SPLIT_PAUSE_MS: i64 = 180_000;
 
 /// Plans the next steps. An empty plan means that the cluster is healthy, or that it waits for a
@@ -126,8 +127,8 @@ struct Planner<'a> {
     /// The settings and the rules, for the solver.
     constraints: Constraints,
     plan: Plan,
-    /// Why moves that no shard's safety needs wait: the settings or the rules ask for splits or
-    /// merges, which may undo them.
+    /// Set while splits or merges are due, with the text for the blocker. Moves that no shard's
+    /// safety needs then wait, because they might delay these changes or be undone by them.
     reshaping: Option<&'static str>,
     /// The shards whose members this plan changes.
     changing: BTreeSet<ShardId>,

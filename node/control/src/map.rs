@@ -25,7 +25,7 @@
 //! - `stores`: the stores of the cold tier and of uploaded files.
 //! - `ownership`: detects a copy of the cluster that uses the same stores.
 //! - `filters`: the copy of the content filters.
-//! - `ledger`: the ledger that a restore applies.
+//! - `ledger`: the erasures and bans since a backup, which a restore applies again.
 //! - `canary`: the node that chosen clients connect to.
 //! - `events`: the cluster events.
 //! - `versions`: the cluster version.
@@ -109,6 +109,7 @@ pub const META_SHARD: ShardId = ShardId(0);
 /// The maximum number of shards. Message ids have 12 bits for the shard, and 0 is the meta group.
 pub const SHARDS_MAX: u32 = MessageId::SHARD_MAX;
 
+// A "problem" is the input of the solver in `placement`, which must be able to take all shards.
 const _: () = assert!(SHARDS_MAX as usize <= PROBLEM_SHARDS_MAX);
 
 /// A node of the cluster.

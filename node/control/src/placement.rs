@@ -27,6 +27,9 @@
 //! - While a node is lost, no replica moves for goal 6. Repair may move replicas of other shards to
 //!   free capacity when no node has enough.
 //!
+//! A node's *usage* is the sum of its replicas' shares of the cluster's bytes, load and replicas.
+//! `GAIN` is no constant: `objective` derives it from [`Constraints::gain_percent_min`].
+//!
 //! Code map:
 //! - `check`: validates the problem.
 //! - `layout`: the working state with its indexes.
@@ -73,6 +76,7 @@ pub const GAIN_PERCENT_MAX: u32 = 100;
 
 /// The maximum number of rounds of repair and balance. Another round only follows an improvement,
 /// and two or three are typical.
+/// The cap only bounds the time: at it, `solve` returns the placement that it has reached.
 const TURNS_MAX: u32 = 64;
 
 /// A failure domain: nodes in the same zone may fail together. All nodes without a zone share the
@@ -86,7 +90,8 @@ impl fmt::Display for Zone {
     }
 }
 
-/// The use that the solver may make of a node.
+/// The use that the solver may make of a node. It is not the node's state: the controller also
+/// passes a node as `Cordoned` while it restarts, is unavailable or has a full disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PlacementEligibility {
     /// The node keeps its replicas, accepts new ones and may lead.

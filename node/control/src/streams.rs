@@ -80,7 +80,8 @@ pub struct NodeReport {
     pub readiness: Readiness,
     /// The number of its streams.
     pub streams: u32,
-    /// The number of these streams that cannot go to every other node.
+    /// The number of these streams that cannot go to every other node. A node that has more of them
+    /// than the mean cannot shed them, so the others leave it out of their mean.
     pub bound_streams: u32,
 }
 
@@ -379,7 +380,8 @@ impl Scheduler {
         let mut groups: BTreeMap<&Proximity, Group> = BTreeMap::new();
         let mut found = Candidates::default();
         for (number, stream) in &self.streams {
-            // A stream stays if its client is pinned, or has returned too often.
+            // A stream stays if its client is pinned, or has returned too often: after
+            // `ATTEMPTS_MAX` attempts, `REST_S` has no entry.
             let rest_s = REST_S.get(stream.attempts);
             let Some(rest_s) = rest_s.filter(|_| !stream.client.is_pinned) else {
                 found.bound_streams += 1;

@@ -76,6 +76,7 @@ pub struct ApplyContext<'a> {
     pub(crate) clock: &'a mut ShardClock,
     pub(crate) merge_state: MergeState,
     /// The shard's role, once it was read.
+    /// A command that stores another role must update this copy.
     pub(crate) role: Option<RoleRecord>,
     /// Whether a standby replays the batch for a shard of its source.
     pub(crate) is_replayed: bool,
@@ -157,6 +158,8 @@ impl<'a> ApplyContext<'a> {
     }
 
     /// A number that is unique in the cluster, and the same during one command.
+    /// The first call takes a message id from the shard's clock, and so changes the replicated
+    /// state. It is unrelated to [`Self::cluster_version`].
     pub(crate) fn version(&mut self) -> MessageId {
         let (clock, shard, at) = (&mut *self.clock, self.shard, self.at);
         *self.version.get_or_insert_with(|| clock.stamp(shard, at).1)
@@ -490,6 +493,8 @@ pub(crate) trait Apply: TypedCommand + Sized {
                 reply: reply.into(),
                 side_effect: cx.side_effect.take(),
             },
+            // Nothing is rolled back here, and `side_effect` is not cleared. So a command must
+            // finish its checks before it writes or sets a side effect.
             Err(error) => Effects::reply(Reply::Rejected(error)),
         }
     }

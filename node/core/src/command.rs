@@ -152,7 +152,9 @@ macro_rules! if_named {
 
 /// Defines [`Command`] and the properties of all commands. Each row has the tag, the command, the
 /// field whose slot determines its shard, the type of its reply, and the constants of
-/// [`TypedCommand`] that are true for it.
+/// [`TypedCommand`] that are true for it. A command with `()` has no such field, so its sender
+/// chooses the shard. Tags must be unique, and their order means nothing.
+///
 /// The first token must be `$`. The nested macro `with_command` needs it as `$d`, because a macro
 /// cannot write a literal `$`.
 macro_rules! commands {
@@ -469,6 +471,7 @@ fn may_end_streams(command: &[u8]) -> bool {
 }
 
 /// Whether an encoded command of a kind that may use the reserve neither frees space nor stops anyone.
+/// The *reserve* is the free disk space that a node keeps by rejecting new data.
 /// A change with which a user could grow the state without end is ordinary, too.
 fn is_ordinary_change(command: &[u8]) -> bool {
     match Command::decode(&Bytes::copy_from_slice(command)) {
@@ -476,7 +479,9 @@ fn is_ordinary_change(command: &[u8]) -> bool {
         // With a content it is an edit, and without one a deletion.
         Ok(Command::ChangeMessage(message)) => message.content.is_some(),
         Ok(Command::ChangeAccount(account)) => account.change == AccountChange::Reactivate,
+        // `Account` follows a change of the author's account, and hides or shows all posts.
         Ok(Command::ChangeFollowers(feed)) => feed.change != FollowersChange::Account,
+        // These timers add data: a scheduled message, or mentioned users in a post's thread.
         Ok(Command::RunTimer(run)) => matches!(run.timer, Timer::Send(..) | Timer::AddMentioned(_)),
         Ok(Command::ChangeFile(file)) => {
             matches!(

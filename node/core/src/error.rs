@@ -2,6 +2,12 @@
 //!
 //! A shard returns these when it applies a command. They travel between nodes in their binary form,
 //! so a tag must keep its meaning. The order of the variants has none.
+//!
+//! Nodes of two releases exchange them, so the fields of a released variant never change. A new
+//! variant needs a new tag, and only a newer cluster version may return it.
+//!
+//! A *budget* is a user's daily allowance of something. The *cold tier* is an object store with old
+//! messages in *segments*. To *offload* moves messages there, and to *rehydrate* copies them back.
 
 use carillon_codec::{Decode, Encode};
 use thiserror::Error;

@@ -9,6 +9,10 @@
 //! The *info* has a conversation's name and profile. The *head* has its counters and rules, and
 //! each send reads it. A function may use only the id or only the head if that gives the right cell
 //! for all kinds; the test checks this.
+//!
+//! *Rooms* and *broadcasts* have no member list: users watch a room to enter it, and a broadcast
+//! reaches all users. *Posts* are the timeline of one author. A *support* conversation is between a
+//! customer and a *support team*.
 
 use crate::ids::ConversationId;
 use crate::records::ConversationKind::{
@@ -88,6 +92,7 @@ pub(crate) fn allows_threads(id: &ConversationId, head: &ConversationHead) -> bo
 }
 
 /// Whether its messages can have reactions and pins.
+/// This is the column `reactions`.
 pub(crate) fn allows_annotations(head: &ConversationHead) -> bool {
     row_of_head(head).reactions
 }

@@ -1,6 +1,7 @@
 //! An in-memory state: a sorted map that implements [`View`], for tests and the simulator.
 //!
-//! There are no transactions: each write takes effect at once.
+//! There are no transactions: each write takes effect at once. The real store allows `append` only
+//! for the keys of [`crate::keys::is_appended`]. This view does not check that.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

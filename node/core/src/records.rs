@@ -61,6 +61,7 @@ pub use crate::webhooks::records::{DeadLetterRecord, WebhookRecord};
 pub trait Stored: Record {
     /// The record has no strings, so it keeps no slice of its bytes. A read then decodes it in the
     /// store's memory, without a copy.
+    /// A wrong value costs only time: with `true`, the strings are copied one by one.
     const IS_PLAIN: bool;
 }
 

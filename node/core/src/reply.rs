@@ -3,6 +3,11 @@
 //! `apply` returns a [`Reply`] for each command. Each type of command has one type of result, which
 //! the conversions at the end of this file wrap and unwrap. The tags are sent between nodes and
 //! stored in [`StepRecord`], so they never change.
+//!
+//! An *entry* is a position in a conversation's timeline. A *push target* is a device with a push
+//! token, and the token's *claim* lists the targets that own it. A *standby* is a read-only copy of
+//! a *source* cluster, and a *demoted* cluster has stopped its writes so that its standby can take
+//! over.
 
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode, Record};
@@ -307,6 +312,7 @@ impl Record for StepRecord {
 }
 
 impl Stored for StepRecord {
+    // A reply may have strings, such as ids, which keep slices of the stored bytes.
     const IS_PLAIN: bool = false;
 }
 

@@ -48,6 +48,7 @@ const TIME_MS_MIN: i64 = 1_000_000_000_000;
 pub(crate) struct KeyHeaders {
     gateway: Arc<Gateway>,
     key: HeaderValue,
+    /// The user that the call's header names. Without one, the key is closed in no slot.
     user: Option<UserId>,
 }
 
@@ -89,6 +90,7 @@ impl KeyHeaders {
 
         // All nodes must compute the same hash for the attempts of a call, also across releases.
         // 128 of its bits suffice to tell keys apart.
+        // `text` is the header's value, and `name` identifies the caller.
         let call = json!([text, name, user, method.name(), request]).to_string();
         let mut hash = [0; 16];
         hash.copy_from_slice(&digest(&SHA256, call.as_bytes()).as_ref()[..16]);
@@ -131,6 +133,8 @@ impl Keyed {
     ) -> Result<T, Failure> {
         let deadline = deadline(timeout, self.gateway.limits.op_timeout);
         let (answer, has_no_step) = with_key(self.key, call).await;
+
+        // Without a step, no shard knows the key, so none would reject a late attempt.
         if has_no_step && answer.as_ref().is_err_and(closes_key) {
             let (router, key) = (&self.gateway.router, self.key);
             let close = |slot| async move {

@@ -24,6 +24,9 @@
 //! - [`features`]: what this cluster announces to clients. [`history`]: tells them that history was
 //!   rewound. [`metrics`].
 //!
+//! Helpers: `name_index` searches the names of users and groups, and `error_advice` rewords the
+//! errors of posts and threads. [`fuzzing`] exposes private parsers to the fuzz targets.
+//!
 //! The admin API and the node use this crate. Shards do not,
 //! and it does not use them: it reaches them through the router, and they reach the streams through
 //! the trait [`Sessions`].
@@ -217,6 +220,7 @@ carillon_process::assert_shareable_fields! {
 }
 
 /// Creates the parts that streams and unary calls share. Each part needs only earlier ones.
+/// `Streams` holds them all, and [`Gateway::new`] takes its handles from there.
 fn create_shared_parts(options: GatewayOptions) -> Streams {
     let (node, cluster, metrics) = (options.node_id, options.cluster, options.metrics);
     let (router, tracer, limits) = (options.router, options.tracer, Arc::new(options.limits));
@@ -465,6 +469,7 @@ impl Gateway {
         let rounds = self.live.push_rounds.clone().run();
         let positions = self.live.subscriptions.learn_positions();
         let demotions = self.streams.disconnect_on_demotion();
+        // The pairs mean nothing: `join5` takes only five futures.
         futures_util::future::join5(
             rounds,
             self.streams.disconnect_on_history_change(),

@@ -214,6 +214,7 @@ impl GatewayMetrics {
     pub(super) fn call_succeeded(&self, method: &'static str, took: Duration) {
         self.count_call(method, Code::Ok);
         if method == SEND_METHOD {
+            // 1 is the number of events that took this long.
             self.send_duration.observe(took, 1);
         }
         if method != SYNC_METHOD {

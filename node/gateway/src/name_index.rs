@@ -22,6 +22,7 @@ use crate::admission::work::{self, SEEK_PRICE};
 
 /// The numbers of slots that a search asks at a time. A frequent name fills its page in the first
 /// round, and a rare one needs only three rounds.
+/// The last number must be `SLOTS`: after the last round, the search reports the end of the index.
 const ROUND_SLOTS: [u16; 3] = [64, 512, SLOTS];
 
 /// The key after which a search continues. It begins with a slot.
@@ -64,6 +65,7 @@ pub(crate) struct MemberPosition {
     pub members_token: String,
 }
 
+/// The name of the user or the group that a hit has found.
 fn name_of(hit: &NameHit) -> &str {
     let profile = hit.user.as_ref().and_then(|user| user.profile.as_ref());
     match (profile, &hit.group) {
@@ -179,6 +181,8 @@ impl Gateway {
                 self.query(query, deadline)
             };
 
+            // The shards are asked together, and their pages come in the order of the slots. So
+            // `position` only grows.
             for page in self.router.ask_range(slots, deadline, ask).await? {
                 for hit in page.items {
                     bytes += hit.bytes();

@@ -37,6 +37,7 @@ pub(crate) struct ReadMark {
     user: UserId,
     conversation: ConversationId,
     seq: Seq,
+    /// The mark moves the position, but shows no receipt to the other members.
     is_private: bool,
 }
 
@@ -166,6 +167,7 @@ impl ReadMarks {
         // A rejected check does not fail the mark: the user's shard still accepts a position that
         // its row has, as for a former member. Without a confirmed position, an expiry cannot be
         // ruled out.
+        // `verified_end` lets the user's shard accept a position beyond the end of its row.
         let verified_end = check.as_ref().ok().map(|check| check.last_seq);
         let found = check.as_ref().ok().filter(|check| seq <= check.last_seq);
         let may_start_expiry = found.is_none_or(|found| found.awaits_readers);

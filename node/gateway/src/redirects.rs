@@ -85,7 +85,7 @@ impl Redirects {
         Err(Failure::new(Reason::Draining, message))
     }
 
-    /// Adds a live stream.
+    /// Adds a live stream. `number` is that of its session, by which a plan names it.
     pub fn open(&self, number: u64, client: Client) {
         self.scheduler.lock().open(number, client, self.now_s());
     }
@@ -121,6 +121,7 @@ impl Redirects {
                 rest.push(node);
             }
         }
+        // `Proximity::ANY` means that the client has no preference among the zones.
         if listed.len() > 1 && !client.is_pinned && client.proximity == Proximity::ANY {
             listed.iter_mut().for_each(|node| node.measure = true);
         }
@@ -232,6 +233,8 @@ impl Redirects {
             RedirectReason::Canary => "a canary release assigns another node; reconnect",
         };
         let session = self.sessions.get(redirect.stream)?;
+        // 0 is the delay in milliseconds: the client reconnects at once, and `WINDOW` sets the
+        // pace.
         session.send_away(message, 0, next_node).then(|| {
             self.metrics.redirect(redirect.reason);
             Arc::downgrade(&session)

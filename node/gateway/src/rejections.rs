@@ -113,8 +113,8 @@ pub(crate) fn record_failed_call(
     record(entry, user, ids);
 }
 
-/// Records a call or a stream that is rejected before its request is read. The guard has recorded
-/// invalid credentials.
+/// Records a call or a stream that is rejected before its request is read. It skips invalid
+/// credentials, for which `admission::guard` has called [`record_credential`].
 pub(crate) fn record_unadmitted<B>(
     caller: Option<&Caller>,
     request: &Request<B>,
@@ -142,7 +142,8 @@ pub(crate) fn record_unadmitted<B>(
     record(entry, user.as_ref(), &RequestIds::default());
 }
 
-/// Records a credential that identifies no caller. The messages of such failures quote nothing.
+/// Records a credential that identifies no caller. Unlike other entries, it has the failure's
+/// message. That is safe, because these messages never quote the credential.
 pub(crate) fn record_credential(method: &Method, failure: &Failure) {
     recent_errors::record(RecentError {
         message: failure.message.clone(),

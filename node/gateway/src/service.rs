@@ -201,6 +201,8 @@ impl Dispatcher {
         }
 
         let gateway = self.gateway.clone();
+
+        // The idempotency key, if the call has one. With it, a retried change takes effect once.
         let key = KeyHeaders::of(&gateway, method, head.headers());
 
         // A call of `Backend` or `Moderation`.
@@ -277,6 +279,9 @@ impl Dispatcher {
             rejections::record_unadmitted(Some(&caller), request, &failure);
             return Err(failure.into());
         }
+
+        // `false`: the caller is no user. So it may still read from a cluster that a standby has
+        // replaced, to export what the failover has lost.
         gateway.check_standby(method, false)?;
         history::check_header(&gateway.cluster, request.headers())?;
         Ok((caller, None))
@@ -295,6 +300,8 @@ impl Dispatcher {
             self.gateway.check_standby(method, is_user)?;
             history::check_header(&self.gateway.cluster, request.headers())?;
             self.acquire_quota(method, &caller, request)?;
+
+            // The configuration may reserve a call for the application backend.
             let name = method.map_or("", Method::name);
             self.gateway.admission.check_not_reserved(&caller, name)?;
             let meter = self.gateway.admission.meter(&caller, request.headers());

@@ -48,6 +48,7 @@ impl Shards {
     }
 
     /// Queries a shard, and adds that work to the current call. A rejection becomes an error.
+    /// The call's user pays for it: see [`work`].
     pub async fn query<Q: TypedQuery>(
         &self,
         query: Q,
@@ -78,8 +79,8 @@ impl Shards {
     }
 
     /// Creates a report of a user or a filter. Adds the profile of the reported user to `command`.
-    /// Returns a rejection as the inner error, because the caller may pay for the report and try
-    /// again.
+    /// Returns a rejection as the inner error, because the caller retries after `CopiesUnpaid`.
+    /// It names the size of the copied messages, which the reporter's storage budget pays.
     pub async fn create_report(
         &self,
         mut command: CreateReport,

@@ -153,12 +153,15 @@ pub(crate) fn check_backend_call(
         return Ok(());
     }
 
-    // First pass: each id must have a tenant. Note that of the conversation.
+    // First pass: each id must have a tenant. It also finds the conversation's tenant, because
+    // fields may come in any order.
     let (input, mut of_conversation) = (method.descriptor().input(), None);
     for_each_text(&input, encoded, 0, &mut |name, text| {
         for id in ids_of(Field::named(name), text) {
             let tenant = tenant_of(tenancy, id)?;
             if name == "conversation_id" {
+                // The last one wins. The second pass compares all other ids with it, so a request
+                // with conversations of two tenants fails either way.
                 of_conversation = Some(tenant);
             }
         }
@@ -218,6 +221,7 @@ fn ids_of(field: Option<Field>, text: &[u8]) -> impl Iterator<Item = &str> {
         is_set.then(|| std::str::from_utf8(text).unwrap_or_default())
     };
     // A conversation id can contain several ids, such as both users of a direct conversation.
+    // `ids_in` also reads the short form `@bob`, and finds none in a broadcast, which so passes.
     let in_conversation = text_of(Field::Conversation).into_iter().flat_map(ids_in);
     in_conversation.chain(text_of(Field::Id))
 }

@@ -139,7 +139,8 @@ impl HttpClient {
     /// Sends a request to an identity provider, and returns the body of the response.
     ///
     /// # Errors
-    /// Unless a successful response arrives completely and in time. The error names the URL.
+    /// Unless a successful response arrives completely and in time. Unlike that of [`Self::send`],
+    /// the error names the URL, so the URL must contain no secret.
     pub async fn fetch(&self, request: request::Builder, body: Bytes) -> anyhow::Result<Bytes> {
         let url = request.uri_ref().cloned().unwrap_or_default();
         tokio::time::timeout(FETCH_TIMEOUT, self.send(request, body))

@@ -8,6 +8,9 @@
 //! - Segments are disposed of in the order of their numbers, each durably before the next. The
 //!   files in use are therefore always contiguous.
 //! - The rename of a recycled file is durable before its header is overwritten.
+//!
+//! The order comes from the writer, which frees only its oldest segment. Spares and incomplete
+//! files have their own suffixes, and the next start of the log deletes them.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -128,7 +131,7 @@ impl Allocator {
         }
     }
 
-    /// Starts preparing segment `number`.
+    /// Starts preparing segment `number`. The new file replaces one that was prepared earlier.
     pub(crate) fn prepare(&mut self, number: SegmentNumber) -> Result<(), LogError> {
         let (sender, receiver) = sync_channel(1);
         self.throttle.set(false);
@@ -185,7 +188,7 @@ impl Allocator {
     }
 
     /// Allows or stops the reuse of files. A reused file keeps its old bytes until they are
-    /// overwritten.
+    /// overwritten. So the writer stops the reuse during `rewrite_all`, which must remove them.
     pub(crate) fn set_recycling(&self, recycles: bool) -> Result<(), LogError> {
         self.send(Command::Recycle(recycles))
     }
@@ -199,6 +202,7 @@ impl Allocator {
     pub(crate) fn stop(&mut self) {
         self.commands = None;
         self.next = None;
+        // Otherwise the join would wait for all pauses of a file that is being filled.
         self.hurry();
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
@@ -233,7 +237,7 @@ impl Files {
                     if let Err(error) = &prepared {
                         tracing::warn!(%error, segment = number.0, "cannot prepare the next Raft log segment");
                     }
-                    // The writer drops its end only when the log is being closed.
+                    // The writer drops its end when the log closes, or when it asks for a new file.
                     _ = reply.send(prepared);
                     Ok(())
                 }

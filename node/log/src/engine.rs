@@ -5,6 +5,8 @@
 //! as durable. It runs on the writer thread, so a call from it that waits for the writer would
 //! never return. After a failed write the log is *poisoned*, and rejects all requests.
 //!
+//! A *scrub* reads stored batches in the background to find damage early.
+//!
 //! This module owns the set of groups, `Shared::groups`. A group leaves the set under the same lock
 //! under which its removal is queued, so a new group with the same id is written after the removal.
 
@@ -130,6 +132,7 @@ impl<E: LogEntry> LogEngine<E> {
             let Some(group) = groups.remove(&id) else {
                 return Ok(());
             };
+            // Held until the removal is queued, so that no request of this group follows it.
             let mut state = group.state.lock();
             state.remove(&shared.counters);
             let request = Request {

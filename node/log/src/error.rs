@@ -1,4 +1,7 @@
 //! Errors of the log, and what an operator can do about them.
+//!
+//! All Raft groups of a node share one log, whose files are called *segments*. So an error of a
+//! file affects all groups.
 
 use std::io;
 use std::path::PathBuf;
@@ -116,6 +119,7 @@ pub enum LogError {
 }
 
 impl LogError {
+    /// Returns a function for `map_err` that makes a [`LogError::Io`].
     pub(crate) fn io(
         action: &'static str,
         path: impl Into<PathBuf>,
@@ -128,6 +132,8 @@ impl LogError {
         }
     }
 
+    /// Whether the disk or the quota is full. The allocator then prepares a segment once more,
+    /// before the error reaches a caller.
     pub(crate) fn is_storage_full(&self) -> bool {
         matches!(self, LogError::Io { source, .. }
             if matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))

@@ -9,7 +9,8 @@
 //! hit fires.
 //!
 //! A test can also arm points while the process runs. `CARILLON_FAILPOINTS_DIR` names a directory.
-//! A point that finds a subdirectory with its name there removes it, and crashes.
+//! A point that finds a subdirectory with its name there removes it, and crashes. Only one removal
+//! can succeed, so the restarted process does not crash again.
 //!
 //! Failpoints of this crate: `log.before_write`, `log.after_partial_write` (half of the batch is
 //! written), `log.after_write`, `log.before_sync`, `log.after_sync`, `log.rotate`,

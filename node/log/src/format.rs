@@ -38,7 +38,8 @@ pub(crate) const ENTRY_PREFIX_BYTES: usize = 13;
 const SEGMENT_MAGIC: [u8; 8] = *b"CARILLOG";
 const BATCH_MAGIC: u32 = 0x4241_5443;
 const SEGMENT_HEADER_BYTES: usize = 32;
-/// Capacity that the batch buffer keeps after a large batch.
+/// The batch buffer is freed if it has grown beyond this, so that one large batch does not hold its
+/// memory permanently.
 const BUFFER_BYTES_KEPT: usize = 16 << 20;
 
 /// The number of a segment: 1, 2, 3 … in the order of writing. 0 means no segment.
@@ -62,7 +63,8 @@ pub(crate) struct Position {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Location {
     pub(crate) segment: SegmentNumber,
-    /// Offset of the record's header in the file.
+    /// Offset of the record's header in the file. 32 bits suffice, because `SEGMENT_BYTES_MAX`,
+    /// `BATCH_BYTES_MAX` and `CALL_BYTES_MAX` together stay below 4 GiB.
     pub(crate) offset: u32,
     /// Length of the payload.
     pub(crate) len: u32,
@@ -183,9 +185,11 @@ impl BatchHeader {
     }
 }
 
-/// The state of a group at the start of a segment. With it, recovery needs no older segment. The
-/// log has the entries `first..next`; `purged` is the last index that was removed from its start,
-/// with its log id.
+/// The state of a group at the start of a segment. Recovery starts from the checkpoints of the
+/// oldest segment, and compares later ones with the state that it has replayed.
+///
+/// The log has the entries `first..next`; `purged` is the last index that was removed from its
+/// start, with its log id. Votes and log ids are Raft's, and opaque bytes here.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
     pub(crate) first: u64,
@@ -198,18 +202,21 @@ pub(crate) struct Checkpoint {
 /// A change to a group, as the log stores it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Record {
-    /// An entry: appended (`moved: false`), or moved forward from an older segment.
+    /// An entry: appended (`moved: false`), or moved forward from an older segment, so that the
+    /// writer can delete that segment. A move changes only the entry's location.
     Entry {
         index: u64,
         moved: bool,
     },
     Vote(Bytes),
     Committed(Bytes),
+    /// Removes the entries after this index; `None`: all entries.
     TruncateAfter(Option<u64>),
     Purge {
         through: u64,
         log_id: Bytes,
     },
+    /// Removes the group with all its state.
     Remove,
     Checkpoint(Checkpoint),
 }

@@ -40,7 +40,9 @@ pub(crate) struct GroupState<E> {
     /// Number of truncations so far. A completion compares it to find out whether its entries are
     /// still part of the visible log.
     pub(crate) generation: u64,
+    /// The last durable vote. The log does not interpret its bytes.
     pub(crate) vote: Option<Bytes>,
+    /// The committed log id. It is visible at once, and reaches the disk with the next write.
     pub(crate) committed: Option<Bytes>,
     /// The last purged index, and its log id.
     pub(crate) purged: Option<(u64, Bytes)>,

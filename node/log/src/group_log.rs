@@ -16,7 +16,8 @@ use crate::shared::Shared;
 use crate::stats::Counters;
 use crate::{GroupId, LogEntry, LogError, read};
 
-/// Maximum weight of one call in bytes.
+/// Maximum weight of one call in bytes. The weight of an entry is its memory, which is close to its
+/// encoded length.
 const CALL_BYTES_MAX: u64 = 512 << 20;
 
 /// A handle to the log of one Raft group. Clones share the log.
@@ -69,6 +70,8 @@ impl<E: LogEntry> GroupLog<E> {
             .sum();
         self.submit(bytes, Some(Box::new(on_durable)), |id, state, counters| {
             state.append(id, &entries, counters)?;
+            // `generation` counts truncations. By it, the completion finds out whether these
+            // indexes still belong to these entries.
             Ok(Operation::Append {
                 entries,
                 generation: state.generation,
@@ -234,6 +237,7 @@ impl<E: LogEntry> GroupLog<E> {
         change: impl FnOnce(GroupId, &mut GroupState<E>, &Counters) -> Result<Operation<E>, LogError>,
     ) -> Result<(), LogError> {
         self.check_bytes(bytes)?;
+        // The first fatal error poisons the log, which then rejects all changes.
         self.shared.poison.check()?;
         // Wait before taking the group's lock: the writer needs that lock to empty the queue. The
         // lock is then held through the push, so that the queue has the order of the visible

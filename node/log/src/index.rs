@@ -7,6 +7,10 @@
 //! is a group's state at the start of a segment, without its entries. `Location::MISSING` stands
 //! for an entry of a checkpoint that recovery has not found yet.
 //!
+//! A *group* is a Raft group, and all groups share the segments. Its vote, its committed value and
+//! its log ids are Raft's, and opaque bytes here. An entry is *moved* when the writer copies it
+//! to a newer segment, so that its old one can be deleted.
+//!
 //! Invariant: `locations[i]` is the location of entry `first + i`. `LiveBytes` counts the bytes of
 //! all live entries under their segment.
 
@@ -64,6 +68,7 @@ pub(crate) struct WrittenState {
     locations: VecDeque<Location>,
     pub(crate) vote: Option<Bytes>,
     pub(crate) committed: Option<Bytes>,
+    /// The index and the log id of the last purged entry.
     pub(crate) purged: Option<(u64, Bytes)>,
 }
 
@@ -124,6 +129,7 @@ impl WrittenState {
         true
     }
 
+    /// Removes the entries after index `after`, or with `None` all of them.
     pub(crate) fn truncate_after(&mut self, after: Option<u64>, live: &mut LiveBytes) {
         let keep = after.map_or(0, |index| {
             index.saturating_add(1).saturating_sub(self.first)

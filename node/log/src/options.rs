@@ -2,6 +2,10 @@
 //!
 //! A *segment* is one file of the log. An entry is *live* until it is purged or truncated; all
 //! other bytes of a segment are *dead*.
+//!
+//! All Raft groups of a node share the log. One thread writes their waiting requests as a *batch*,
+//! with one sync. A segment is freed only when it has no live entry. So the log *moves* old live
+//! entries *forward* into the newest segment, or an idle group would keep old files in use.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -47,6 +51,7 @@ pub struct LogOptions {
     /// Number of freed segment files that are kept for reuse. Default 2.
     pub recycled_segments_max: usize,
     /// Opens the log even if it has lost durable batches at its end. Default false.
+    /// Otherwise that counts as corruption. A node sets it only when told to accept a loss of data.
     pub accepts_lost_end: bool,
     /// Called when a write or sync fails. The default only logs the error.
     pub on_fatal: FatalHook,

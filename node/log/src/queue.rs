@@ -28,7 +28,8 @@ const REQUEST_BYTES: u64 = 128;
 pub(crate) type Callback = Box<dyn FnOnce(Result<(), LogError>) + Send>;
 
 /// A change to a group that must become durable. `generation` is the group's number of truncations
-/// at the time when the change became visible.
+/// at the time when the change became visible. After the write, it tells whether a later truncation
+/// has given these indexes to other entries, which must not count as durable.
 pub(crate) enum Operation<E> {
     Append {
         entries: Vec<E>,
@@ -36,12 +37,15 @@ pub(crate) enum Operation<E> {
     },
     Vote(Bytes),
     Truncate {
+        /// The last index that stays. `None` removes all entries.
         after: Option<u64>,
+        /// The end of the log after the truncation: the index of the next entry.
         next: u64,
         generation: u64,
     },
     Purge {
         through: u64,
+        /// Raft's encoded id of the entry `through`, which outlives that entry.
         log_id: Bytes,
     },
     Remove,
@@ -152,6 +156,7 @@ impl<E> Queue<E> {
 
     /// Queues a request and wakes the writer. Returns the request if the queue is closed.
     /// It never blocks, so concurrent callers may exceed the limit by one request each.
+    /// The caller holds the group's lock, which keeps the order of the group's requests.
     pub(crate) fn push(&self, request: Request<E>) -> Result<(), Request<E>> {
         let mut waiting = self.waiting.lock();
         if waiting.closed {

@@ -17,7 +17,8 @@ use crate::segment::SegmentFile;
 use crate::shared::Shared;
 use crate::{GroupId, LogEntry, LogError, may_block};
 
-/// Maximum gap between two records of a file that are read with one call.
+/// Maximum gap between two records of a file that are read with one call. A larger gap saves
+/// calls, but reads more bytes of other groups.
 const READ_GAP_BYTES_MAX: u64 = 16 * 1024;
 /// Maximum number of bytes of such a call. A single record may be larger.
 const READ_RUN_BYTES_MAX: u64 = 1024 * 1024;
@@ -27,6 +28,7 @@ struct Run {
     file: Arc<SegmentFile>,
     start: u64,
     end: u64,
+    /// The log index and the location of each record.
     records: Vec<(u64, Location)>,
 }
 
@@ -50,6 +52,7 @@ pub(crate) fn entries<E: LogEntry>(
 ) -> Result<Vec<E>, LogError> {
     shared.poison.check()?;
     let state = group.state.lock();
+    // The log has the entries `first..next()`. Those from `tail_first` on are in memory.
     let range = range.start.max(state.first)..range.end.min(state.next());
 
     // Plan the reads of the entries that are only on disk.
@@ -116,7 +119,7 @@ fn read_runs<E: LogEntry>(group: GroupId, runs: &[Run]) -> Result<Vec<E>, LogErr
     Ok(entries)
 }
 
-/// Decodes a record, and checks that it is the entry for which the index has listed it.
+/// Decodes a record, and checks that it is the entry that the group expects at this location.
 fn decode<E: LogEntry>(
     group: GroupId,
     index: u64,

@@ -56,6 +56,8 @@ pub(crate) fn recover(options: &LogOptions) -> Result<RecoveredLog, LogError> {
 
     // Only the watermark tells a lost end from an interrupted write. Check it before changing a segment.
     let (found, durable) = (replay.sequence, watermark::read(dir)?);
+
+    // The node sets `accepts_lost_end` only when it has been told to accept a loss of data.
     if found < durable && !options.accepts_lost_end {
         let last = segments.last();
         return Err(LogError::Corrupt {
@@ -221,6 +223,8 @@ fn open_segments(dir: &Path) -> Result<Vec<Arc<SegmentFile>>, LogError> {
 }
 
 /// Returns the offset of the first batch header at or after `from`.
+/// Batches begin at sector boundaries, so `from` must be one. A header is valid only with this
+/// file's epoch, so old batches in a reused file do not match.
 fn later_batch(epoch: Epoch, data: &[u8], from: u64) -> Option<u64> {
     let end = data.len() as u64;
     (from..end)
@@ -256,6 +260,7 @@ fn check_continuation(next: &SegmentFile, end: Position) -> Result<(), LogError>
 
 /// Deletes a segment after the end of the log. Only the first of these segments may contain the
 /// start of a batch.
+/// `may_be_begun` marks that segment, whose first header may belong to the interrupted write.
 fn remove_unused(file: &SegmentFile, may_be_begun: bool) -> Result<(), LogError> {
     let data = file.read_at(0, usize::try_from(file.bytes()?).unwrap_or(usize::MAX))?;
     let from = if may_be_begun {

@@ -84,6 +84,7 @@ impl<E: LogEntry> Rewrite<E> {
                 })?;
 
             let location = batch.record(|buffer| {
+                // `true` gives the record the kind of a moved entry, not that of a new one.
                 format::put_entry_prefix(buffer, group.id, index, true);
                 buffer.put_slice(encoded);
             });

@@ -26,7 +26,8 @@ impl LogScrub {
         (through > 0).then_some(Self { position, through })
     }
 
-    /// Checks about `bytes_max` bytes. Returns the rest of the pass.
+    /// Checks about `bytes_max` bytes. Returns the rest of the pass, or `None` at its end. A step
+    /// that moves to another segment may check nothing.
     pub(crate) fn step(
         mut self,
         segments: &SegmentSet,
@@ -72,6 +73,7 @@ impl LogScrub {
                 let damaged = || corrupt(self.position.offset, "a durable batch is damaged");
                 return Ok(Some(self.at_start_of(&*next.ok_or_else(damaged)?)));
             };
+            // `batch_at` has checked this batch. Later ones may still be written, and look damaged.
             if header.sequence >= self.through {
                 return Ok(None);
             }
@@ -87,6 +89,8 @@ impl LogScrub {
 }
 
 /// The header of the batch at this offset, if the whole batch is intact.
+/// The file's *epoch*, its number and a salt, is part of the checksums. So batches from an earlier
+/// use of the file do not decode.
 fn batch_at(file: &SegmentFile, offset: u64) -> Result<Option<BatchHeader>, LogError> {
     let start = file.read_at(offset, BATCH_HEADER_BYTES)?;
     let Some(header) = BatchHeader::decode(file.epoch(), &start) else {

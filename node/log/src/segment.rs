@@ -165,6 +165,8 @@ impl SegmentFile {
     }
 
     pub(crate) fn sync(&self) -> Result<(), LogError> {
+        // This omits metadata such as times, but includes the length if a batch has extended the
+        // file.
         self.file
             .sync_data()
             .map_err(LogError::io("sync", &self.path))
@@ -191,6 +193,7 @@ impl SegmentFile {
 
     /// Returns the payload of the record at `location` from `data`, which was read from offset
     /// `data_offset`.
+    /// `data_offset` must not be after the record's offset.
     pub(crate) fn payload_in<'a>(
         &self,
         data: &'a [u8],

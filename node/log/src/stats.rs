@@ -1,4 +1,8 @@
 //! Counters of the log. The writer thread and the groups update them, the metrics read them.
+//!
+//! All Raft *groups* of a node share one log, whose files are *segments*. The writer makes a
+//! *batch* of their requests durable at once. A group's *memory tail* is a copy of its newest
+//! entries. `read` loads each counter separately, so the values may not agree with each other.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -54,7 +58,7 @@ pub(crate) struct Counters {
     pub(crate) live_bytes: AtomicU64,
     pub(crate) memory_tail_bytes: AtomicU64,
     /// The number of the last durable batch. It is no metric: the engine reports it as the
-    /// watermark.
+    /// watermark. Unlike the counters, it is stored with `Release` and loaded with `Acquire`.
     pub(crate) durable_sequence: AtomicU64,
 }
 

@@ -276,6 +276,8 @@ impl<E: LogEntry> Writer<E> {
         }
         requests.clear();
 
+        // The copies of a rewrite are durable, too. Only now may their old segment lose its live
+        // entries, and be deleted by `reclaim`.
         self.finish_moves(moved);
         self.evict();
         self.reclaim()
@@ -355,6 +357,8 @@ impl<E: LogEntry> Writer<E> {
     }
 
     /// Makes the durable changes of a request visible to readers.
+    /// `generation` tells the group whether a later truncation has given the same indexes to new
+    /// entries. Those are not durable yet, so the group then ignores the report.
     fn publish(&self, request: &Request<E>) {
         match &request.operation {
             Operation::Append {

@@ -9,7 +9,8 @@
 //! the file that the claim names.
 //!
 //! Invariant: `kept/ID` never changes. A claim outlives every upload of its id, so a deleted file
-//! cannot be replaced either.
+//! cannot be replaced either. The *collector*, which deletes old files regularly, ensures that: it
+//! keeps a claim for the lifetime of an upload URL plus that of an unused upload.
 
 use object_store::path::Path;
 use object_store::{Error, ObjectStoreExt as _, PutMode};
@@ -27,7 +28,8 @@ impl Media {
         if let Some(claimed) = self.claim(id).await? {
             let copy = self.copy_path(id, claimed);
             let referenced = self.path(FileState::Referenced, id);
-            // The copy is missing if another node has finished the move.
+            // The copy is missing if another node has finished the move. `found` turns a missing
+            // file into `None`, so that is no error.
             self.found(self.files.copy(&copy, &referenced).await)?;
             let new = self.path(FileState::New, id);
             tokio::join!(self.discard(&copy), self.discard(&new));

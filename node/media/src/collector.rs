@@ -18,6 +18,7 @@ use crate::{FileState, Media};
 pub const COLLECT_INTERVAL: Duration = Duration::from_secs(60 * 60);
 /// The number of listings of all files within `media.retention`. So a file costs the same work,
 /// however long it stays.
+/// In return, a file can outlive its retention by a hundredth of it, or by one run.
 const LISTINGS_PER_RETENTION: u64 = 100;
 
 impl Media {
@@ -31,7 +32,8 @@ impl Media {
         }
         self.delete_older(FileState::New, self.config.orphan_ttl)
             .await;
-        // An upload may be repeated until its URL expires, and then stays for `orphan_ttl`.
+        // An upload may be repeated until its URL expires, and then stays for `orphan_ttl`. Its
+        // claim must outlive it, so claims get both times, and are deleted after the uploads.
         let claim_ttl = self.config.url_ttl + self.config.orphan_ttl;
         self.delete_older(FileState::Claimed, claim_ttl).await;
         if let Some(retention) = self.config.retention {

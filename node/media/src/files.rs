@@ -197,6 +197,8 @@ impl Files {
     /// When a shard or the store does not answer.
     pub async fn lacks_files(&self) -> anyhow::Result<bool> {
         let (router, deadline) = (&*self.router, shard_deadline());
+
+        // The first page of uses suffices to tell whether a shard has any.
         let ask = |slots: SlotRange| async move {
             let query = query::FileHolders {
                 slots,
@@ -329,6 +331,7 @@ impl Files {
         Ok(next)
     }
 
+    /// Has each file check its reference of the holder at once. The file adds a missing reference.
     async fn recheck(&self, holders: &[(MediaId, Holder)]) -> Result<(), Failure> {
         for part in holders.chunks(QUERIES_CONCURRENT_MAX) {
             let mut changes = Vec::with_capacity(part.len());
@@ -351,7 +354,8 @@ impl Files {
             return Ok(Purge::Done);
         };
         // A stored file is still in use, so there is nothing to do. The object of a deleted file is
-        // deleted twice, an hour apart, and only then is the record removed.
+        // deleted twice, an hour apart, because a running copy may have written it again. Only then
+        // is the record removed.
         let change = match record.state {
             FileState::Stored(_) => return Ok(Purge::Done),
             FileState::Deleted(_) => FileChange::Purged,

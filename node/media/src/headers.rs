@@ -78,7 +78,8 @@ impl FileType {
     }
 }
 
-/// The query parameters that fix the type and the name of a download.
+/// The query parameters that fix the type and the name of a download. `info.mime_type` is the
+/// result of [`FileType::served`] from the upload, so it is in lower case and safe to repeat.
 pub(super) fn overrides(info: &FileInfo) -> Vec<(String, String)> {
     let disposition = disposition(&info.mime_type, info.name.as_str());
     vec![
@@ -108,6 +109,7 @@ fn disposition(mime_type: &str, name: &str) -> String {
     };
     let name = name.replace(misleads, "_");
     // `filename` is an ASCII fallback for clients that do not know the encoded `filename*`.
+    // A quote would end the value, and some browsers decode percent signs in it.
     let needs_encoding = |character: char| !character.is_ascii() || matches!(character, '"' | '%');
     let (ascii, encoded) = (name.replace(needs_encoding, "_"), escaped(&name));
     format!("{kind}; filename=\"{ascii}\"; filename*=UTF-8''{encoded}")

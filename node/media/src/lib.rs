@@ -52,12 +52,13 @@ const RETAIN_CONCURRENT_MAX: usize = 8;
 /// Maximum number of objects that show whose files a store has.
 const SAMPLE_FILES_MAX: usize = 256;
 
-/// The state of a file.
+/// The state of a file, which selects the folder of its object in the store.
 #[derive(Debug, Clone, Copy)]
 enum FileState {
     /// No message refers to the file.
     New,
-    /// A node is moving the file: see [`claim`].
+    /// A node has begun to move the file. The object in `claims/` names the one copy of the upload
+    /// that all nodes move: see [`claim`].
     Claimed,
     /// A message refers to the file, or did.
     Referenced,
@@ -227,7 +228,7 @@ impl Media {
         })
     }
 
-    /// Some of the sent files in the store.
+    /// Some of the sent files in the store. A record of any of them shows that it is the cluster's.
     async fn sample(&self) -> anyhow::Result<Vec<MediaId>> {
         let all = self.files.list(Some(&self.folder(FileState::Referenced)));
         let some: Vec<ObjectMeta> = all.take(SAMPLE_FILES_MAX).try_collect().await?;
@@ -322,6 +323,7 @@ impl Media {
     async fn delete(&self, id: MediaId, meta: MetaWatch) -> Result<(), MediaError> {
         let deleted = async {
             self.check_deletion(meta).await?;
+            // The claim stays. Otherwise an upload URL that is still valid could replace the file.
             for state in [FileState::New, FileState::Referenced] {
                 if self.size(state, id).await?.is_some() {
                     self.found(self.files.delete(&self.path(state, id)).await)?;

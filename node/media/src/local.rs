@@ -3,7 +3,8 @@
 //!
 //! All nodes of a cluster share the directory, which also contains the signing key. The signature
 //! covers the method, the path, the query, the expiry time, and the content's type and length, so a
-//! URL gives access to one file only.
+//! URL gives access to one file only. Nodes sign only the paths of uploads, so no URL reaches the
+//! key.
 
 use std::fmt::Display;
 use std::fs;
@@ -199,6 +200,7 @@ async fn read(
     let url = Url::parse(&format!("http://node/?{}", uri.query().unwrap_or_default()));
     let url = url.map_err(|error| (StatusCode::BAD_REQUEST, to_text(error)))?;
     let query: Vec<(String, String)> = url.query_pairs().into_owned().collect();
+    // A download is signed without a type and a length, so the request's headers do not count.
     let path = local.check(&Method::GET, signed, &query, &HeaderMap::new())?;
     let file = local.files.get(&path).await.map_err(failed)?;
     let mut headers = HeaderMap::new();
@@ -223,6 +225,7 @@ async fn write(
     headers: HeaderMap,
     body: Body,
 ) -> Result<(), Rejection> {
+    // An upload is signed without a query. The signature covers the length that is read below.
     let path = local.check(&Method::PUT, signed, &[], &headers)?;
     let signed_bytes: u64 = header_text(&headers, CONTENT_LENGTH).parse().unwrap_or(0);
     // The library creates and syncs the file's directories on the calling thread.

@@ -40,6 +40,7 @@ impl Signer for S3Signer {
         expires_in: Duration,
         options: &SignedUrlOptions,
     ) -> object_store::Result<Url> {
+        // The client may be reloaded at any time. Both signatures use the same one.
         let s3 = self.0.current();
         let mut url = s3.signed_url(method.clone(), path, expires_in).await?;
         url.query_pairs_mut().extend_pairs(&options.extra_query);
@@ -83,6 +84,7 @@ fn sign_again(
     let key_id = &credential.key_id;
     query.insert("X-Amz-Credential".to_owned(), format!("{key_id}/{scope}"));
     query.insert("X-Amz-SignedHeaders".to_owned(), names.clone());
+    // S3 sorts by the escaped names. The map's order is the same while no name needs escaping.
     let pairs = query
         .iter()
         .map(|(name, value)| format!("{}={}", escaped(name), escaped(value)));
@@ -92,6 +94,8 @@ fn sign_again(
         .iter()
         .map(|(name, value)| format!("{name}:{value}\n"));
     let (path, lines) = (url.path(), lines.collect::<Vec<_>>().concat());
+    // The body is unknown when the URL is signed, so the signature covers only its declared
+    // headers.
     let request = format!("{method}\n{path}\n{query}\n{lines}\n{names}\nUNSIGNED-PAYLOAD");
     let request = hex(digest::digest(&digest::SHA256, request.as_bytes()).as_ref());
     let text = format!("AWS4-HMAC-SHA256\n{date}\n{scope}\n{request}");

@@ -94,6 +94,7 @@ impl<M: Clone + Default, const N: usize> Family<M, N> {
     }
 
     /// Returns the series whose labels have these values, and creates it if necessary.
+    /// The result shares its value with the series. Each call costs a lock and a lookup.
     pub fn with(&self, values: [impl Into<Cow<'static, str>>; N]) -> M {
         self.series.get_or_create_owned(&self.labels(values))
     }

@@ -3,6 +3,9 @@
 //! The stores are buckets or directories for old messages (the cold tier), backups, logs and
 //! uploads. The check finds wrong credentials or endpoints before a node depends on them, and its
 //! error names the remedy.
+//!
+//! The *ledger* lists the erasures and bans that a restore must apply again. The store of a restore
+//! may belong to another cluster, so the check writes nothing there.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,6 +113,7 @@ impl Check {
     }
 
     async fn read_only(&self) -> anyhow::Result<()> {
+        // An empty store passes: this checks the access, and not whether a backup exists.
         let Some(path) = self.first_object().await? else {
             return Ok(());
         };

@@ -118,6 +118,8 @@ fn bucket(
     settings: &Settings,
     retry: RetryConfig,
 ) -> anyhow::Result<Arc<dyn ObjectStore>> {
+    // The first argument of `apply` is the prefix that a variable must have. With `""`, the builder
+    // gets each variable that it knows.
     match scheme {
         ObjectStoreScheme::AmazonS3 => Ok(Arc::new(s3(url, settings, retry)?)),
         ObjectStoreScheme::GoogleCloudStorage => {

@@ -23,7 +23,8 @@ use tokio::time::{Instant, timeout};
 
 /// The directory with the markers of all clusters. No cluster can have this id.
 pub const MARKERS: &str = "_markers";
-/// A store with more markers loses the old ones.
+/// Number of markers above which an exchange deletes those that are too old to judge. It keeps the
+/// listing before each deletion short.
 const MARKERS_MAX: usize = 64;
 /// Time for which deletions share a listing.
 const LISTING_TTL: Duration = Duration::from_secs(1);
@@ -78,6 +79,7 @@ impl Markers {
 
     /// Writes the cluster's current marker, and returns the gravest sign of a copy. Of two clusters that
     /// write at the same time, at least one lists the other's marker.
+    /// That holds because each writes before it lists. [`Verdict`] orders the signs by gravity.
     ///
     /// # Errors
     /// When the store does not answer.

@@ -22,6 +22,7 @@ use parking_lot::RwLock;
 
 use crate::settings::{Settings, Sources};
 
+/// Interval between reads of the files. A change takes effect when the second read confirms it.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A store that follows changes of its credentials. Running requests keep the old ones.

@@ -11,6 +11,9 @@
 //! sender. The answer repeats it, then has the wall clock and, if it is confirmed, the cluster
 //! time. A frame that a link rejects is not repeated: the next request follows soon.
 //!
+//! The cluster time is *confirmed* once a majority has agreed on it since this node's start. It is
+//! not *trusted* after a start, a jump of the clocks or a pause, until the next comparison.
+//!
 //! Has no state: `carillon_clock` has it.
 
 use std::collections::BTreeSet;
@@ -50,7 +53,8 @@ impl Peers {
                     body.put_i64_le(asked_ms)
                 });
             }
-            // Wait for the next interval, but compare at once if the time loses its trust.
+            // Wait for the next interval, but compare at once if the time loses its trust. `grid`
+            // aligns the wake-up with other periodic timers, which saves processor time.
             if clock::trusted_now().is_some() {
                 let _ = timeout_at(grid::after(COMPARE_INTERVAL), clock::until_untrusted()).await;
             } else {

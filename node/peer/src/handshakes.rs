@@ -65,6 +65,8 @@ impl Peers {
     }
 
     /// Whether either link to a peer responds. Only peers of this node have a relay link.
+    /// The checks need it to tell a restart from a duplicate: a new boot id is a second process
+    /// only while the old one still responds.
     pub(crate) fn is_connected(&self, peer: NodeId) -> bool {
         let relay = self.cluster.relay(peer);
         relay.is_some_and(|relay| relay.is_responsive() || self.links.link(peer).is_responsive())
@@ -77,6 +79,9 @@ impl Peers {
         mut out: OutStream,
     ) -> impl Stream<Item = Packet> + Send + use<> {
         let packet = |frames| Packet { frames };
+
+        // Votes and acknowledgements of entries travel only on the Raft link, so the relay link
+        // needs no watermarks.
         if kind == LinkKind::Relay {
             return out.map(packet).left_stream();
         }

@@ -90,9 +90,11 @@ pub struct Peers {
     pub groups: Arc<dyn GroupRegistry>,
     /// The identity of this node.
     pub identity: Arc<Identity>,
-    /// The watermarks of this node and its peers.
+    /// The last durable log batch of this node and of each peer. Handshakes compare them, and so
+    /// detect a node that runs on an old copy of its data.
     pub watermarks: Arc<Watermarks>,
-    /// Held while a relay link is replaced or closed.
+    /// Held while a relay link is replaced or closed. Otherwise the end of an old connection could
+    /// remove the announcements that its successor has brought.
     pub relay_changes: Mutex<()>,
 }
 
@@ -450,6 +452,8 @@ impl Peers {
                 }
                 // The process runs: only the connection was lost.
                 Ok(_) => return,
+                // Other errors do not prove an exit. A forced election ignores the leader's lease,
+                // so a leader that still runs could serve a stale read.
                 Err(_) => tokio::time::sleep(CONNECT_RETRY_DELAY).await,
             }
         }

@@ -42,7 +42,8 @@ pub trait NodeControl: Send + Sync + 'static {
     /// leads the meta group.
     fn drain(&self, request: GetDrainRequest) -> BoxFuture<'_, Option<GetDrainResponse>>;
 
-    /// The work after a change of the cluster. `None` unless this node leads the meta group.
+    /// Forecasts the work that a change of the cluster would cause, without making that change.
+    /// `None` unless this node leads the meta group.
     fn plan_placement(
         &self,
         request: PlanPlacementRequest,
@@ -95,6 +96,7 @@ pub trait NodeControl: Send + Sync + 'static {
     fn record_skip(&self, entry: FailedEntry) -> BoxFuture<'_, anyhow::Result<()>>;
 
     /// Stops this process for a restart. Returns false if `boot_id` names another process.
+    /// So a repeated request does not stop a node that has restarted already.
     fn request_restart(&self, boot_id: u64) -> bool;
 
     /// Flushes the state of the node, and purges the shard's log through the flushed position.

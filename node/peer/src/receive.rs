@@ -188,6 +188,8 @@ impl SnapshotInbox {
     ) -> Result<ReceivedSnapshot, Status> {
         let mut reservation = self.reserve(bytes_of(header))?;
         let shard = ShardId(header.shard_id);
+
+        // Dropping `received` deletes its directory, so an error or a cancellation leaves no files.
         let mut received = ReceivedSnapshot {
             files: Vec::with_capacity(header.files.len()),
             clock: header.clock.clone(),

@@ -18,7 +18,9 @@ const ANSWERED_MS_MAX: u64 = 2_000;
 /// A follower counts if it lacks at most this many entries, which may be in flight.
 const LAG_ENTRIES_MAX: u64 = 64;
 
-/// Checks a request to replace the node at the caller's address.
+/// Checks a request to replace the node at the caller's address. Such a request needs no join
+/// token, so this check takes its place. An *identity* is a random value that a node creates with
+/// its data directory.
 pub(crate) fn check(
     request: &JoinRequest,
     meta: &MetaState,
@@ -79,6 +81,7 @@ pub fn shard_that_needs(
         .collect();
     let shards = meta.map.shards.iter().map(|shard| shard.shard_id);
     let shards = shards.filter(|shard| meta.replica_for(*shard, node).is_some());
+    // The meta group must have such a majority even if this node has no vote in it.
     let mut shards = shards.chain([META_SHARD]);
     shards.find(|shard| !independent.contains(shard))
 }
@@ -94,7 +97,7 @@ fn has_majority_among(group: &GroupStatus, stays: impl Fn(NodeId) -> bool) -> bo
     let current = group.voters.iter().filter(|voter| {
         let mut followers = group.followers.iter();
         let follower = followers.find(|follower| follower.replica_id == voter.replica_id);
-        // The leader is no follower.
+        // The voter without an entry in `followers` is the leader, whose log is current.
         stays(NodeId(voter.node_id)) && follower.is_none_or(is_current)
     });
     2 * current.count() > group.voters.len()

@@ -111,6 +111,7 @@ type HttpResponse = http::Response<Body>;
 /// Decodes the messages of a streaming request.
 fn messages<M: Message + Default + 'static>(request: Request<Body>) -> Streaming<M> {
     let decoder = ProtoCodec::<M, M>::default().decoder();
+    // `None` means that the messages are not compressed.
     Streaming::new_request(decoder, request.into_inner(), None, Some(MESSAGE_BYTES_MAX))
 }
 
@@ -228,6 +229,7 @@ impl PeerService {
         request: Request<Body>,
     ) -> Result<HttpResponse, Status> {
         let (peers, cluster) = (&self.peers, &self.peers.cluster);
+        // A *boot id* identifies one run of a node's process.
         let boot_id = peers
             .admit(node, request.metadata())
             .map_err(|mut status| {
@@ -256,6 +258,8 @@ impl PeerService {
 
     /// The requested merge, if this node knows it and it is at one of these steps. `target` selects
     /// the shard that the request must name.
+    /// The right shard of a merge is the *absorbed* one. It is prepared or rolled back, and the
+    /// left one commits.
     fn merge(
         &self,
         request: MergeRequest,
@@ -376,6 +380,7 @@ impl PeerService {
     }
 
     async fn persist_prepared_merge(&self, request: MergeRequest) -> Result<MergeResponse, Status> {
+        // This call goes to all nodes of the shard, and the other steps only to a leader.
         let steps = [MergeStep::Preparing, MergeStep::Committing];
         let merge = self.merge(request, &steps, |merge| merge.absorbed_shard_id)?;
         merge_response(self.node.persist_prepared_merge(&merge).await)
@@ -504,6 +509,7 @@ impl PeerService {
             _ => Status::failed_precondition(error.to_string()),
         })?;
 
+        // `meta` is from before the command, so the list need not have the new node.
         let nodes = meta.map.nodes.iter().map(|node| KnownNode {
             node_id: node.node_id.0,
             identity: node.identity.clone(),

@@ -21,8 +21,9 @@ use tokio::time::Instant;
 use crate::http::LISTEN_QUEUE_MAX;
 use crate::overload::OverloadMonitor;
 
-/// Maximum time for which the queue is not empty. An SDK waits 3 s for its first frame. A client
-/// that is turned away within them learns when to return, while a closed one returns at once.
+/// Maximum time for which the queue is not empty. It is just below the 3 s for which an SDK waits
+/// for its first frame, and no shorter, because a flush has a price. An accepted client that is
+/// rejected learns when to return, while a client whose connection is closed returns at once.
 const BACKLOG_TIME_MAX: Duration = Duration::from_millis(2_500);
 /// Minimum number of connections accepted in that time. After a mere stall, the few that wait are served.
 const BACKLOG_CONNECTIONS_MIN: u32 = 256;

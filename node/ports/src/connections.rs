@@ -227,6 +227,8 @@ impl Connections {
         } else if table.open.len() >= self.limits.connections_max {
             let are_few = table.anonymous <= self.limits.connections_max / ANONYMOUS_PARTS;
             let idle = are_few.then(|| table.idle_victim()).flatten();
+            // With many anonymous connections, one of them goes even if others are idle. So a flood
+            // cannot push out authenticated clients.
             let victim = idle.or_else(|| table.anonymous_victim())?;
             table.evict(victim);
         }
@@ -269,6 +271,8 @@ impl Connections {
         if client == TRUSTED {
             return;
         }
+        // If all of the user's connections are in use, none is evicted, and the user exceeds the
+        // limit. This connection is safe, because `begin_call` has counted its call already.
         let mut own = table.open.range(Group::Client(client).keys());
         if own.clone().count() > CONNECTIONS_PER_USER_MAX
             && let Some((&idle, _)) = own.find(|(_, other)| !other.is_in_use())

@@ -91,6 +91,7 @@ impl ConsoleLinks {
         unused.push_back(Link {
             digest: token_digest(&token),
             expires_at: now + LINK_TTL,
+            // The user id is empty, because only a session with the agent role has one.
             session: ConsoleSession::new(Login::Link, name, "", roles),
         });
         Ok((url, token))

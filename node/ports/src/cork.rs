@@ -22,6 +22,7 @@ use crate::connections::Connection;
 use crate::listen::GuardedStream;
 
 /// Maximum size of the buffer.
+/// A larger one saves system calls, but each connection with a slow reader holds this much.
 const CORK_BYTES_MAX: usize = 64 << 10;
 
 /// A connection that collects small writes and sends them together.
@@ -33,6 +34,7 @@ pub struct CorkedStream<S> {
     /// Whether other tasks have run since the buffer began to fill.
     yielded: bool,
     /// Counts the calls, if this is the connection of a client.
+    /// Other connections have `None`, and always yield.
     client: Option<Arc<Connection>>,
 }
 

@@ -45,7 +45,7 @@ const BATCH: u32 = 256;
 const CREDIT_MAX: i32 = 16 * BATCH as i32;
 /// The credit per second that a connection gets without an allowance: enough for health checks.
 const OWN_CREDIT_PER_S: u64 = 8;
-/// The credit per second of an allowance. That is 440 rejected calls.
+/// The credit per second of an allowance. That is about 440 rejected calls, at [`CALL_COST`] each.
 const ALLOWANCE_PER_S: u32 = 4_000;
 /// How long an allowance saves unused credit.
 const BURST: Duration = Duration::from_secs(10);
@@ -113,6 +113,7 @@ impl Credit {
     }
 
     /// Adds the credit for a part of a successful response.
+    /// The first part also returns the cost of the call.
     pub fn earn(&self, bytes: usize, is_first_part: bool) {
         let of_bytes = (bytes / RESPONSE_BYTES_PER_CREDIT).min(BATCH as usize) as u32;
         self.add((PART_CREDIT + of_bytes + CALL_COST * u32::from(is_first_part)).into());
@@ -174,6 +175,8 @@ impl FrameCounter {
     /// The number of bytes that the next read may have with this credit.
     /// The rest of the current payload is free, because its header has paid for the whole frame.
     pub fn read_bytes_max(&self, credit: u32) -> usize {
+        // One more header lets even a credit of 1 read a whole one. That is the frame by which
+        // the invariant allows an overdraft.
         let ahead = (credit > 0).then(|| credit as usize + FRAME_HEADER_BYTES);
         self.payload_bytes_missing as usize + ahead.unwrap_or(0)
     }
@@ -203,6 +206,7 @@ impl FrameCounter {
 }
 
 /// The cost of a read on a connection with HTTP/1.1.
+/// It rounds down, so a read below [`HTTP1_BYTES_PER_CREDIT`] is free.
 pub(crate) fn http1_cost(bytes: usize) -> u32 {
     (bytes / HTTP1_BYTES_PER_CREDIT) as u32
 }

@@ -143,7 +143,8 @@ impl GuardedListener {
         self
     }
 
-    /// Closes the connections that wait to be accepted, if the node stays behind them.
+    /// Closes the connections that wait to be accepted, if many arrive and the queue is not empty
+    /// for seconds. Their clients would time out before the node reaches them.
     #[must_use]
     pub fn with_short_queue(mut self, overload: &Arc<OverloadMonitor>) -> Self {
         self.queue.overload = overload.is_enabled().then(|| overload.clone());
@@ -239,6 +240,7 @@ impl GuardedListener {
             pause: None,
             deadlines: Some(Box::new(Deadlines {
                 timer: Box::pin(tokio::time::sleep_until(due)),
+                // The first call is due, so no calls precede it.
                 headers: Some((due, 0)),
                 stalled_since: None,
                 is_flushing: false,
@@ -289,6 +291,8 @@ impl ConnectionInfo {
     }
 
     /// Waits until an HTTP/1.1 connection has read credit, and spends that of a call.
+    /// The HTTP server calls this before each request, so a client whose calls keep failing slows
+    /// down.
     pub async fn pay_for_call(&self) {
         let connection = &self.connection;
         while !connection.is_trusted() && connection.renewed_credit() == 0 {

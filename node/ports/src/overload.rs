@@ -28,7 +28,8 @@ use tokio::time::Instant;
 
 /// Interval at which the delay of a task is measured.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// The interval after a run in time on a calm node. That run already settles the next decision.
+/// The interval after a run in time on a calm node. A decision takes the minimum delay, so
+/// further samples cannot raise the level at the next one.
 const CHECK_INTERVAL_CALM: Duration = Duration::from_millis(250);
 /// Minimum time between two decisions about load shedding.
 const DECIDE_INTERVAL: Duration = Duration::from_secs(1);
@@ -238,6 +239,7 @@ impl OverloadMonitor {
             });
             tokio::time::sleep_until(due).await;
             // A timer wakes its task ahead of the shared queue, so its own delay says too little.
+            // This passes through the queues, and `delay` below includes that time.
             task_delay().await;
             let now = Instant::now();
             let before = gauge.level;

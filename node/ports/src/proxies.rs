@@ -76,6 +76,7 @@ fn parse_hop(entry: &[u8]) -> Option<IpAddr> {
         Ok(with_port) => with_port.ip(),
         Err(_) => text.trim_matches(['[', ']']).parse().ok()?,
     };
+    // An IPv4 address in IPv6 form becomes IPv4, so that one client has one address.
     Some(address.to_canonical())
 }
 

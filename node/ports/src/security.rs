@@ -51,7 +51,8 @@ pub struct Security {
     failures: AtomicU64,
     reloads: FailureStreak,
     console_links: ConsoleLinks,
-    /// Replaces `console.session_keys` in development mode.
+    /// Replaces a missing `console.session_keys`. Only development mode, or a node without the
+    /// console's port, may lack them.
     random_session_key: Arc<SessionKeys>,
 }
 
@@ -164,6 +165,8 @@ impl Security {
             let caller = state.credentials.identify(Some(authorization), now_s());
             return caller.map_err(unauthenticated);
         }
+        // The *owner* is the identity in the client certificate. It counts only without a header,
+        // so an invalid token never falls back to the rights of an operator.
         match connection.and_then(ConnectionInfo::owner) {
             Some(owner) => Ok(Caller::Operator(owner.clone())),
             None => Err(unauthenticated(AuthenticationError::Missing)),
@@ -245,6 +248,7 @@ impl Security {
     }
 
     /// Tells the watchers that the accepted credentials have changed.
+    /// Besides the reload of the files, the task that fetches the keys of issuers calls it.
     pub fn announce_change(&self) {
         self.changes.send_modify(|changes| *changes += 1);
     }
@@ -330,11 +334,13 @@ impl TrustedKeys for Security {
                 || credential == Credential::ApiKey(ApiKey::development().thumbprint.short());
         };
         match credential {
+            // No key vouches for such a record, so it acts only in development mode.
             Credential::Anonymous => false,
             Credential::ApiKey(digest) => {
                 let conversation = conversation.map(ConversationId::as_str);
                 credentials.trusts_api_key(digest, user.as_str(), conversation, now_s())
             }
+            // This checks only the key. `Credential::is_revoked` checks the token's `issued_at`.
             Credential::Token {
                 issuer,
                 thumbprint,

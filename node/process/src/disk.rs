@@ -233,12 +233,14 @@ impl DiskMonitor {
         }
     }
 
-    /// Sets the level to that of the fuller disk.
+    /// Sets the level to that of the fuller disk. The loops of both disks run in one task, so no
+    /// other call changes the level between this function's read and its write.
     fn update_level(&self) {
         let before = *self.level.borrow();
         let assess = |observed: &ObservedDisk| {
             let (disk, directory) = (observed.disk(), observed.directory.clone());
             let reserve_bytes = self.reserve.bytes(disk.bytes);
+            // Both disks start from the node's level, so it ends only when both have the margin.
             let level = before.next(disk.free_bytes, reserve_bytes);
             (level, disk.free_bytes, reserve_bytes, directory)
         };

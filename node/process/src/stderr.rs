@@ -23,6 +23,8 @@ static QUEUE: Mutex<Queue> = Mutex::new(Queue {
     lines: Vec::new(),
     is_writing: false,
 });
+/// Wakes the thread when lines arrive, and [`flush`] when they are written. Both wait here, so each
+/// change must notify all.
 static CHANGED: Condvar = Condvar::new();
 static DROPPED: LazyLock<Counter> = LazyLock::new(Counter::default);
 /// Whether the thread runs. It starts with the first line.

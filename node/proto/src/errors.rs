@@ -54,6 +54,8 @@ macro_rules! reasons {
     };
 }
 
+// Programs match on the names, so a released one must not change. `Reason::parse` needs each pair
+// of code and name to be unique. The number in `After` is in milliseconds.
 reasons! {
     /// The reasons of `carillon.v1`. The admin API uses some of them, too.
     CLIENT {

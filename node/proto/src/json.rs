@@ -7,6 +7,8 @@
 //! are names, and `bytes` are Base64. Fields with their default value are omitted.
 //!
 //! The web port has a quicker converter for this form. Its tests compare it with this module.
+//!
+//! The *contract* is the set of `.proto` files that this crate is built from.
 
 use std::io;
 use std::sync::LazyLock;
@@ -80,7 +82,8 @@ impl Formatter for IntegerFormatter {
 /// Converts a message of any package of the contract to a JSON object.
 ///
 /// # Panics
-/// If the type does not belong to the contract.
+/// If the type does not belong to the contract, or the message has no JSON form. Use [`write()`] to
+/// get an error for the latter.
 pub fn to_value<M: Name>(message: &M) -> Value {
     let mut dynamic = DynamicMessage::new(descriptor_of::<M>());
     let copied = dynamic.transcode_from(message);

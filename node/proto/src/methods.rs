@@ -113,6 +113,8 @@ impl Method {
 
 /// Whether a method of `carillon.v1` takes an idempotency key. Reads need none, messages have their
 /// own id, and a read position only grows. All SDKs decide this by the name.
+/// So a method that changes something must not begin with a verb of `READS`. The first test below
+/// checks that.
 pub fn takes_idempotency_key(name: &str) -> bool {
     const READS: [&str; 7] = [
         "Check", "Explain", "Get", "Inspect", "List", "Search", "Sync",

@@ -57,7 +57,8 @@ static PRIVATE: LazyLock<Vec<Cidr>> = LazyLock::new(|| {
     ranges.into_iter().map(parse).collect()
 });
 
-/// Whether a node may connect to this address for a user.
+/// Whether a node may connect to this address for a user. An IPv4 address in its mapped IPv6 form
+/// matches no IPv4 range, allowed or private. It falls under `::/3`.
 pub fn is_allowed(address: IpAddr, allowed: &AllowedHosts) -> bool {
     allowed.has_address(address) || !PRIVATE.iter().any(|range| range.contains(address))
 }
@@ -138,7 +139,8 @@ pub fn is_trusted(uri: &Uri, allowed: &AllowedHosts) -> bool {
     allowed.has_host(&host) || BROWSER_DOMAINS.into_iter().any(is_within)
 }
 
-/// The origin of a URL as RFC 6454 writes it: in lower case, without the default port.
+/// The origin of a URL as RFC 6454 writes it: in lower case, without the default port. It is the
+/// audience of the token that authorizes a notification.
 pub fn origin(uri: &Uri) -> String {
     let scheme = uri.scheme_str().unwrap_or_default();
     let host = uri.host().unwrap_or_default().to_ascii_lowercase();

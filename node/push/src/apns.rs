@@ -41,7 +41,8 @@ impl Apns {
         }
     }
 
-    /// Makes one attempt for a device token, which may be of the sandbox.
+    /// Makes one attempt for a device token, which may be of the sandbox. That is Apple's separate
+    /// service for development builds. `jwt` caches the token that `key` signs for the cluster.
     pub async fn send(
         &self,
         (client, jwt): (&HttpClient, &JwtCache),
@@ -101,12 +102,15 @@ impl Apns {
 }
 
 /// Turns a response of APNs into a result: the outcome, whose fault a failure is, and advice.
+/// `registered_at_ms` is when the device set the target. `KeyOrTarget` means that a wrong key and
+/// a wrong token get the same answer, so one such answer does not count against the key.
 fn classify(response: &Response, sandbox: bool, registered_at_ms: i64) -> SendResult {
     if response.is_success() {
         return Ok(response.status);
     }
 
     let reason = response.body["reason"].as_str().unwrap_or_default();
+    // With status 410, APNs says since when the token is invalid.
     let invalid_since_ms = response.body["timestamp"].as_i64();
     let meaning = match (response.status, reason) {
         // The device token.

@@ -3,6 +3,9 @@
 //! An *upstream* is a server of a provider of notifications, such as APNs for one app. Those of Web
 //! Push are named by users, so their clients are *guarded*: they connect only to public or listed
 //! addresses. A redirect or a proxy would bypass that check.
+//!
+//! The check is in the [`Resolver`], which hyper skips if the host is an IP address. So the URL of
+//! a user must have passed `canonical_host`, which rejects private addresses.
 
 use std::error::Error;
 use std::io;
@@ -77,6 +80,7 @@ impl Clients {
         let mut tls = tls_config(roots);
         tls.alpn_protocols = vec![b"h2".to_vec()];
         let configured = Connector::new(tls.clone(), Resolver(None));
+        // The servers that users name may also use HTTP/1.1.
         tls.alpn_protocols.push(b"http/1.1".to_vec());
         let lookups = Arc::new(Semaphore::new(LOOKUPS_MAX));
         let guard = Arc::new(Guard { allowed, lookups });

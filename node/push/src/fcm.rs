@@ -33,7 +33,8 @@ const SCOPE: &str = "https://www.googleapis.com/auth/firebase.messaging";
 const GRANT_TYPE: &str = "urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer";
 /// Lifetime of an assertion, and maximum lifetime of an access token, in seconds.
 const LIFETIME_S: u16 = 3_600;
-/// Time for which a failure to get an access token answers all attempts.
+/// Time for which a failure to get an access token answers all attempts. Otherwise each waiting
+/// notification would ask the OAuth server again, one after the other.
 const FAILURE_TTL: Duration = Duration::from_secs(5);
 /// Age from which an access token that FCM rejects is replaced. A younger one has not expired, so
 /// its rejection is about the account, and a new one would not help.
@@ -116,6 +117,7 @@ impl ServiceAccount {
 
 /// The last answer of the OAuth server.
 struct Grant {
+    /// A reloaded key file gives a new `Arc`, so comparing the pointers discards the old token.
     account: Arc<ServiceAccount>,
     token: Result<String, SendError>,
     received_at: Instant,

@@ -5,6 +5,9 @@
 //!
 //! Owner of the state: one [`KeyFile`] for each file of the configuration. Invariant: if a changed
 //! file cannot be used, the previous key stays in use.
+//!
+//! An *upstream* is a part of a provider with its own connections and limits, such as APNs for one
+//! app.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -136,6 +139,8 @@ impl<K> KeyFile<K> {
         if !matches!(&state.key, Some((current, _)) if Arc::ptr_eq(current, key)) {
             return;
         }
+
+        // One accepted notification proves the key, and ends the problem.
         let Err(error) = sent else {
             state.rejections = None;
             return;

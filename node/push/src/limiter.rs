@@ -44,7 +44,8 @@ const WEB_REQUESTS_RESERVED: usize = 128;
 const IDLE_HOSTS_MAX: usize = 128;
 /// Bounds of a back-off, which doubles.
 const BACKOFF: Backoff = Backoff::from_millis(1_000, 60_000);
-/// Time after a back-off for which its upstream still counts as down. A retry comes within it.
+/// Time after a back-off for which its upstream still counts as down. Notifications are retried at
+/// least every 5 minutes, so an outage that lasts renews the back-off within this time.
 const OUTAGE_TTL: Duration = Duration::from_secs(6 * 60);
 
 /// Why a notification cannot be sent now.
@@ -78,6 +79,8 @@ pub struct Ticket {
     pub priority: Priority,
     /// Whether the last attempt for its target has found the upstream unavailable.
     pub has_failed: bool,
+    /// The current time for `check` and `begin`. `end` finds the request by it, so it must not
+    /// change.
     pub started_at: Instant,
 }
 
@@ -260,6 +263,7 @@ impl<L: Clone> Limiter<L> {
             state.in_flight -= 1;
             state.record(ticket, health, now);
         }
+        // Each end makes at most one host idle, so one eviction keeps the bound.
         if self.upstreams.len() > IDLE_HOSTS_MAX {
             self.evict();
         }

@@ -20,11 +20,12 @@ const CODE_BYTES_MAX: usize = 64;
 pub enum Cause {
     /// Only this target or notification.
     Target,
-    /// Perhaps the upstream as a whole.
+    /// Perhaps the upstream as a whole, for example a status 503.
     Upstream,
     /// The cluster's key. No user can cause this answer.
     Key,
-    /// The cluster's key, or a target that belongs to another key.
+    /// The cluster's key, or a target that belongs to another key. It counts against the key only
+    /// when several users get it: see [`FailedUsers`].
     KeyOrTarget,
 }
 
@@ -157,7 +158,8 @@ impl Response {
 pub struct FailedUsers(Vec<String>);
 
 impl FailedUsers {
-    /// The number of users that counts as several.
+    /// The number of users that counts as several. A larger one needs more accounts for a false
+    /// alarm, but notices a real failure later.
     pub const SEVERAL: usize = 3;
 
     /// Records a failure. Returns whether several users have failed.

@@ -29,7 +29,7 @@ const NAME_BYTES: usize = 256;
 const RECORD_BYTES: u32 = 4_096;
 /// The byte after the content of the last record.
 const LAST_RECORD: u8 = 2;
-/// Gives the 32 characters that the header `Topic` allows.
+/// In base64, this gives the 32 characters that the header `Topic` of Web Push allows.
 const COLLAPSE_ID_BYTES: usize = 24;
 
 static NOTIFICATION: LazyLock<MessageDescriptor> =
@@ -92,6 +92,8 @@ impl Payload {
     /// Cuts the notification to its maximum size, and encrypts it if the target has keys.
     pub fn new(target: &Destination, notification: &v1::Notification) -> anyhow::Result<Self> {
         let mut cut = notification.clone();
+
+        // A target without keys needs this call, too: it cuts the texts of `cut`.
         let json = to_json(&mut cut)?;
         let (content, secret) = match &target.keys {
             Some(keys) => {
@@ -148,6 +150,9 @@ impl Payload {
     /// The badge and the sound, for the dictionary `aps` of Apple's devices.
     pub fn aps(&self) -> serde_json::Value {
         let mut aps = serde_json::json!({});
+
+        // The badge of an encrypted notification is only in its JSON, so the provider does not see
+        // it.
         if let Some(badge) = self.readable().and_then(|readable| readable.badge) {
             aps["badge"] = badge.into();
         }

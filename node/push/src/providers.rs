@@ -206,6 +206,8 @@ impl Providers {
         target: &PushTargetRecord,
     ) -> Permit {
         let link = limiter.begin(&ticket, || {
+            // Users choose the URLs of Web Push. A guarded client reaches private networks only at
+            // the allowed hosts.
             let is_guarded = matches!(ticket.upstream, Upstream::WebPush(_));
             Arc::new(Link {
                 client: self.clients.create(is_guarded),
@@ -235,6 +237,8 @@ fn ticket(
         user_id: user.as_str().to_owned(),
         device_id: device.as_str().to_owned(),
         priority,
+        // Of the targets of Web Push, the limiter applies a back-off only to those that have
+        // failed.
         has_failed: last.is_some_and(|last| matches!(last.outcome, Outcome::Unavailable { .. })),
         started_at: Instant::now(),
     }
@@ -275,6 +279,7 @@ pub struct Permit {
 impl Permit {
     /// Cuts and encrypts a notification, which takes about 0.1 ms, before it returns. The future makes
     /// one attempt. Each request has a timeout. The event of the webhook gets `history_generation`.
+    /// That id changes when a restore rewinds the cluster.
     pub fn send(
         self,
         notification: &v1::Notification,
@@ -302,6 +307,7 @@ impl Permit {
         if !self
             .providers
             .keys
+            // `None`: a target is not limited to one conversation.
             .trusts(self.target.credential, &self.user, None)
         {
             let error = SendError::rejected(
@@ -345,11 +351,13 @@ impl Permit {
         let (providers, target, user_id) = (&self.providers, &self.target, &self.ticket.user_id);
         let destination = &target.destination;
         let app_id = destination.app_id.as_str();
+        // Only a notification with an expiry can reach 0.
         if payload.time_to_live_s() == 0 {
             return Err(SendError::rejected("the urgent notification has expired"));
         }
 
-        // A `CLEAR` shows nothing, and Safari revokes a subscription after such pushes.
+        // A `CLEAR` removes earlier notifications from a device, and shows nothing. Safari revokes
+        // a subscription after such pushes.
         if payload.is_clear && !destination.address.can_clear() {
             return Err(SendError::rejected("Web Push carries no CLEAR"));
         }

@@ -18,7 +18,9 @@ use crate::address;
 /// Length of an uncompressed P-256 point, and its first byte.
 const PUBLIC_KEY_BYTES: usize = 65;
 const UNCOMPRESSED: u8 = 4;
+/// RFC 8291, the encryption of Web Push, fixes the form of both keys.
 const AUTH_SECRET_BYTES: usize = 16;
+/// Apple promises no length of its tokens, so this is only a generous bound.
 const APNS_TOKEN_DIGITS_MAX: usize = 400;
 
 /// What fails or slows down as a whole. Each has its own connections, limit and back-off.
@@ -149,6 +151,7 @@ fn parse_keys(request: &v1::SetPushTargetRequest) -> Result<TargetKeys, TargetEr
 }
 
 fn parse_address(transport: &Transport, allowed: &AllowedHosts) -> Result<Address, TargetError> {
+    // `Token::parse` checks the upper limit that the message names.
     let checked = |field: &'static str, token: &str| {
         let token = Token::parse(token.to_owned()).ok();
         let token = token.filter(|token| !token.is_empty());

@@ -23,7 +23,7 @@ use crate::outcome::{Cause, Response, SendResult, usual_meaning};
 use crate::payload::Payload;
 
 const PROVIDER: &str = "the Web Push provider";
-/// Lifetime of a JWT, in seconds. Half of the maximum, so that clocks may differ.
+/// Lifetime of a JWT, in seconds. RFC 8292 allows 24 hours; half of it lets clocks differ.
 const JWT_LIFETIME_S: i64 = 12 * 60 * 60;
 
 /// The cluster's identity for all hosts of Web Push.
@@ -71,11 +71,14 @@ impl WebPush {
             .header(header::CONTENT_TYPE, "application/octet-stream")
             .header("ttl", payload.time_to_live_s())
             .header("urgency", if payload.is_quiet { "normal" } else { "high" })
+            // The provider replaces an undelivered notification that has the same topic.
             .header("topic", &payload.collapse_id);
         classify(&client.send(PROVIDER, request, payload.encrypted()).await?)
     }
 }
 
+/// Turns a response into a result: the outcome, whose fault a failure is, and advice. `KeyOrTarget`
+/// counts against the cluster's key only when several users get it.
 fn classify(response: &Response) -> SendResult {
     let meaning = match response.status {
         200..300 => return Ok(response.status),

@@ -24,6 +24,7 @@ const PROVIDER: &str = "the application backend";
 /// The body of a probe. The encoder would omit the empty list, which backends expect.
 const PROBE: &[u8] = br#"{"events":[]}"#;
 /// Time for which the result of a probe is used.
+/// A longer one saves requests while many sends fail, and notices a change of the backend later.
 const PROBE_TTL: Duration = Duration::from_secs(1);
 
 /// Finds out whether the backend is down, with a request that no user can influence.
@@ -55,6 +56,7 @@ impl Prober {
             Bytes::from_static(PROBE),
         );
         let outcome = self.client.post_body(&id, &body).await.map(outcome_of);
+        // A backend that rejects the probe has answered, and so is not down.
         let is_down = matches!(outcome, Err(_) | Ok(PostOutcome::Retry(..)));
         *last = Some((Instant::now(), is_down));
         is_down

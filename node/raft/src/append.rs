@@ -45,6 +45,7 @@ use crate::options::GroupOptions;
 use crate::types::{AppendRequest, AppendResponse, Entry, LogId, TypeConfig};
 
 /// Maximum number of unanswered requests of one stream.
+/// At the limit the stream takes no request from openraft, so a slow follower cannot fill the link.
 const IN_FLIGHT_MAX: usize = 64;
 /// How long a request that carries only a commit index is held, if followers must apply soon.
 const COMMIT_HOLD: Duration = Duration::from_millis(10);
@@ -315,11 +316,15 @@ where
             .last()
             .map(|entry| entry.log_id)
             .or(previous);
+
+        // The sequence number 0 is the stream's first request, which may be a heartbeat.
         let held = request.entries.is_empty() && sequence > 0;
 
         // A success of a much older request must not count as an answer to this one.
         let accepted_at = Instant::now();
         let earlier = self.in_flight.iter_mut().rev();
+
+        // Requests that end at the same entry are adjacent, because the stream only moves forward.
         for earlier in earlier.take_while(|earlier| earlier.last == last) {
             earlier.is_outdated = accepted_at - earlier.accepted_at > self.timing.outdated_after;
             earlier.ignore_outdated_success();

@@ -18,6 +18,7 @@ use crate::types::{
     position_of, voters,
 };
 
+/// The first byte of the encoding. Disks and snapshots have it, and `decode` rejects any other.
 const VERSION: u8 = 1;
 
 /// The position of a replica's state: the last applied entry, and the membership at that entry.
@@ -44,6 +45,7 @@ impl AppliedRecord {
     /// after the split of a shard.
     /// Replicas that start from it need no [`Group::initialize`](crate::Group::initialize). The
     /// group behaves as if it had one entry, its membership, which is applied and purged.
+    /// All replicas must pass the same voters, and at least one.
     #[must_use]
     pub fn beginning(voters: &[RaftReplica]) -> AppliedRecord {
         // Term 0 precedes every election, so all real entries sort after this one.
@@ -60,6 +62,7 @@ impl AppliedRecord {
                 (voter.replica.0, ReplicaNode { node })
             })
             .collect();
+        // The list has one set of voters. A second one exists only during a change of voters.
         let membership = Membership::new(vec![ids], nodes);
         let membership = membership.expect("every voter has a node");
         AppliedRecord {

@@ -22,9 +22,11 @@ use crate::types::{
 /// Maximum number of members in a membership, far above practical use. It limits how much memory a
 /// decoder allocates.
 const MEMBERS_MAX: usize = 1024;
-/// Maximum number of configurations in a joint membership.
+/// Maximum number of configurations in a joint membership. A *configuration* is a set of voters.
+/// Raft needs two while the voters change: the old and the new one.
 const CONFIGURATIONS_MAX: usize = 8;
-/// Maximum number of entries in one append request (see `max_payload_entries`).
+/// Maximum number of entries that a decoder accepts in one append request. It must not be below
+/// the sender's `APPEND_ENTRIES_MAX` in any release, or followers would reject valid requests.
 const ENTRIES_MAX: usize = 65_536;
 
 /// Why bytes cannot be decoded.

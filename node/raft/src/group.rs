@@ -388,6 +388,7 @@ impl Group {
         self.write(Some(term), payload, done).await;
     }
 
+    /// Proposes an entry. With `term`, only the leader of that term accepts it.
     async fn write(
         &self,
         term: Option<u64>,
@@ -468,6 +469,7 @@ fn check_log_continues_state(
 ) -> Result<(), GroupError> {
     let applied = progress.applied.borrow().map(|applied| applied.index);
     match log.purged() {
+        // An empty state is `None`, which is less than each index.
         Some((purged, _)) if applied < Some(purged) => Err(GroupError::StateBehindLog {
             shard,
             applied,

@@ -3,8 +3,8 @@
 //! A link owns the bytes that wait to be sent and the requests that wait for a response. It exists
 //! as long as the peer is known. Its connections come and go, each with its own epoch. A link
 //! consumes and produces `Bytes` and does not know the transport. Senders encode directly into one
-//! buffer. The task that drives the connection takes the whole buffer whenever the transport can
-//! write, so frames sent in between need no write of their own.
+//! buffer. The task that drives the connection takes a *packet* whenever the transport can write:
+//! the buffered frames, up to about `PACKET_BYTES_TARGET`. So frames sent in between share a write.
 //!
 //! A request carries a number, its *correlation*, which the response repeats.
 //!
@@ -32,6 +32,7 @@ use crate::frame::{FrameKind, packet_length, put_frame};
 /// Default of `link_buffer_bytes_max`.
 pub const LINK_BUFFER_BYTES_DEFAULT: usize = 64 << 20;
 /// The most that one measurement adds to [`Link::network_round_trip`], in microseconds.
+/// So one slow answer of a busy peer barely counts, while a longer path shows after several.
 const NETWORK_ROUND_TRIP_RISE_US_MAX: u64 = 2_000;
 /// Buffer capacity in bytes that an idle link keeps.
 const BUFFER_CAPACITY_BYTES: usize = 64 << 10;
@@ -168,6 +169,7 @@ impl Link {
     /// Records that the peer has sent something over this connection. An open connection alone does
     /// not show that the peer works: the kernel accepts connections for a paused process too.
     pub fn record_activity(&self, epoch: LinkEpoch) {
+        // Late data of an old connection must not replace the record of a newer one.
         self.active_epoch.fetch_max(epoch.0, Ordering::AcqRel);
     }
 
@@ -379,6 +381,7 @@ impl Link {
     }
 
     /// Registers a new correlation for responses.
+    /// Unlike with [`Link::call`], several requests may share it, and each gets a response.
     pub(crate) fn exchange(self: &Arc<Self>) -> Exchange {
         let correlation = self.correlation.fetch_add(1, Ordering::Relaxed);
         let responses = Arc::new(Responses::default());

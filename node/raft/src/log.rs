@@ -24,6 +24,7 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 /// entry is returned alone.
 const READ_BYTES_MAX: u64 = 1 << 20;
 /// Number of bytes after which an append continues with another call to the engine.
+/// The engine rejects a call above 512 MiB, and limits its queue only between calls.
 const APPEND_BYTES_TARGET: usize = 4 << 20;
 /// Memory of an entry in addition to its payload, in bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 96;
@@ -116,6 +117,7 @@ impl ShardLog {
 
 impl ShardLog {
     /// Appends one entry to the log, and waits until it is durable.
+    /// It bypasses openraft: the recovery from a surviving replica writes its new membership so.
     pub(crate) async fn append_durably(&self, entry: Entry) -> io::Result<()> {
         self.durable(|done| self.group.append(vec![LogRecord(entry)], done))
             .await
@@ -266,6 +268,9 @@ impl RaftLogStorage<TypeConfig> for ShardLog {
                     .map_err(failed)?;
             }
         }
+
+        // `records` may be empty. The engine still queues the call, and completes it after the
+        // others.
         let done = move |result: Result<(), LogError>| flushed.io_completed(result.map_err(failed));
         self.group.append(records, done).map_err(failed)
     }

@@ -152,6 +152,8 @@ type Snapshot = SnapshotOf<TypeConfig, SnapshotData>;
 /// state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct FlushProgress {
+    /// The numbers of flushes. openraft may ignore a request for a flush, so its caller repeats it
+    /// until `begun` grows, and then waits for `ended`.
     pub(crate) begun: u64,
     pub(crate) ended: u64,
     pub(crate) last: Option<LogId>,

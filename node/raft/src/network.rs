@@ -114,6 +114,7 @@ type Error = RPCError<TypeConfig>;
 
 impl Client {
     /// Sends a request and returns the body of the response.
+    /// It needs no timeout: openraft applies its own to votes and transfers.
     async fn call(
         &self,
         kind: FrameKind,
@@ -183,7 +184,8 @@ impl NetVote<TypeConfig> for Client {
         rpc: VoteRequest,
         _option: RPCOption,
     ) -> Result<VoteResponse, Error> {
-        // An election begins only after a majority has granted its pre-vote, so this prevents it.
+        // A replica that *defers* elections leaves them to the others for a while. An election
+        // begins only after a majority has granted its pre-vote, so dropping that prevents it.
         if self.deferral.drops_pre_vote(Instant::now()) {
             return Err(unreachable(&self.link, "this replica defers elections"));
         }
@@ -228,6 +230,8 @@ impl NetSnapshot<TypeConfig> for Client {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let unreachable =
             |reason: String| StreamingError::Unreachable(Unreachable::from_string(reason));
+        // The other variant only marks that the state is durable. openraft never sends it, because
+        // it requests the current snapshot for that.
         let SnapshotData::Content(content) = snapshot.snapshot else {
             return Err(unreachable(
                 "cannot send a flush marker as a snapshot".to_owned(),

@@ -23,7 +23,8 @@ const MACHINE_COMMANDS_PENDING_MAX: u64 = 256;
 const UNREACHABLE_BACKOFF: &str = "50ms 100ms 200ms ..400ms";
 /// How long a leader that was removed from its group continues to serve, in milliseconds.
 const REMOVED_LEADER_SERVES_MS: u64 = 150;
-/// Prevents openraft from purging automatically. Only [`crate::Group::flush_and_purge`] purges.
+/// Prevents openraft from purging automatically: it keeps this many entries, more than any log has.
+/// Only [`crate::Group::flush_and_purge`] purges.
 const AUTOMATIC_PURGE_KEEPS_ENTRIES: u64 = u64::MAX / 4;
 
 /// Maximum election timeout.
@@ -171,6 +172,8 @@ impl GroupOptions {
         let room = self
             .election_timeout_min
             .saturating_sub(self.heartbeat + tick + Duration::from_millis(1));
+        // Two thirds is the intended value. `validate` demands an election timeout of three
+        // heartbeats, so `room` is larger for all valid options.
         (self.heartbeat * 2 / 3).min(room)
     }
 
@@ -192,6 +195,8 @@ impl GroupOptions {
             notification_channel_size: Some(NOTIFICATIONS_PENDING_MAX),
             state_machine_channel_size: Some(MACHINE_COMMANDS_PENDING_MAX),
             removed_leader_step_down: StepDownPolicy::After(REMOVED_LEADER_SERVES_MS),
+            // A replica asks before it raises its term. So one that was cut off does not depose a
+            // working leader when it returns.
             enable_pre_vote: Some(true),
             // Disabled, because a restarted leader would trust its old vote and lease.
             enable_leader_restore: Some(false),

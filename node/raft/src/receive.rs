@@ -7,8 +7,8 @@
 //! A receiver owns the requests that its groups have not answered yet. It polls each request once
 //! immediately, in the order of the frames, which puts the request into its group's queue in that
 //! order. After that, responses leave in any order. Every request gets a response, even if only an
-//! error code. Invariant: open appends ≤ `OPEN_APPENDS_MAX`. At the limit the receiver stops
-//! reading the connection, which the peer's links notice as back-pressure.
+//! error code. At `OPEN_APPENDS_MAX` open requests the receiver stops reading the connection, which
+//! the peer's links notice as back-pressure. It finishes the present packet, which may exceed that.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -165,6 +165,7 @@ impl RaftReceiver {
             correlation: frame.correlation,
         };
         let mut body = frame.body;
+        // Each request begins with the id of the replica that it is for.
         let Ok(to) = codec::get_u64(&mut body) else {
             answer.code(MALFORMED);
             return Ok(());
@@ -266,6 +267,7 @@ async fn append(group: Group, answer: Answer, mut body: Bytes, accepts_commands:
     match group.raft().append_entries(request).await {
         Ok(response) => answer.send(|buffer| {
             buffer.put_u8(ANSWERED);
+            // The leader numbers its appends, and finds by this number which one is answered.
             codec::put_u64(buffer, sequence);
             codec::put_append_response(buffer, &response);
         }),
@@ -300,6 +302,7 @@ async fn transfer(raft: Raft, answer: Answer, mut body: Bytes) {
     match raft.handle_transfer_leader(request).await {
         Ok(verdict) => answer.send(|buffer| {
             buffer.put_u8(ANSWERED);
+            // 0: the replica has accepted the leadership transfer. 1: it has rejected it.
             buffer.put_u8(u8::from(verdict.is_err()));
         }),
         Err(_) => answer.code(GROUP_STOPPED),

@@ -11,7 +11,8 @@
 //! the most advanced remaining log, if it still exists.
 //!
 //! Invariants: the new term is above every term that a lost replica can have reached. The old
-//! replica id never votes again, so its frames and votes affect no group.
+//! replica id never votes again, so its frames and votes affect no group. The exception is the meta
+//! group, which has the cluster's own state: its survivor keeps its id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -74,6 +75,7 @@ pub struct LogEnd {
     /// The last entry that is known to be committed. Later entries may be committed, too.
     pub committed: Option<LogPosition>,
     /// The payload of the last entry that has one, if this entry is near the end.
+    /// The node reports its time as that of the replica's last command.
     pub payload: Option<Bytes>,
 }
 
@@ -194,6 +196,8 @@ async fn recover_log(
     // Saves the vote first: a log must never have entries of a leader that is newer than its vote.
     let vote = RaftVote {
         leader_id,
+        // A committed vote is one that a majority has granted. The replica wins that when it
+        // starts.
         committed: false,
     };
     log.save_vote(&vote).await?;

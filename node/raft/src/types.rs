@@ -88,6 +88,8 @@ impl RaftTypeConfig for TypeConfig {
     type NodeId = u64;
     type Node = ReplicaNode;
     type Term = u64;
+    // With openraft's "advanced" leader id, a term can have several leaders, ordered by their
+    // replica ids. So a `LogPosition` names the leader, too.
     type LeaderId = LeaderId<u64, u64>;
     type Vote = openraft::Vote<Self::LeaderId>;
     type Payload = EntryPayload<Payload, u64, ReplicaNode>;

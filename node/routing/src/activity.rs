@@ -20,6 +20,8 @@ const DEVICES_PER_CALL_MAX: usize = 1_000;
 impl PeerCalls {
     /// Returns [`Sessions::last_active_frame`] of each device on `node`, which may be this node with
     /// its `sessions`. A node that does not answer before the deadline has no active devices.
+    /// The result is in the order of `devices`. `None` means not active. A time is that of the
+    /// device's last frame, or 0 if it has sent only its hello.
     pub async fn active_devices(
         &self,
         sessions: &dyn Sessions,

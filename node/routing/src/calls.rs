@@ -38,7 +38,8 @@ pub enum CallError {
     /// The map has no such node.
     #[error("node {} does not exist", .0.0)]
     NoSuchNode(NodeId),
-    /// Another node uses its address now.
+    /// The node is lost and must not be contacted: another node uses its address now, or its
+    /// identity is revoked.
     #[error("node {} is lost, and another node has its address", .0.0)]
     Superseded(NodeId),
     /// The address in the map is invalid.

@@ -14,6 +14,9 @@
 //!
 //! Invariant: routing changes only in [`Router::reroute`](crate::router::Router::reroute), which
 //! hands over waiting operations. So the operations of one caller for a slot keep their order.
+//!
+//! `AttemptError::Retry(None)` means that the operation was not accepted, and that no leader is
+//! named. A *lane* is the router's queue of operations for one shard.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
@@ -220,6 +223,7 @@ impl Cluster {
         let mut absorbed = self.absorbed.lock();
         absorbed.retain(|shard| meta.map.shard(*shard).is_some());
         for merge in meta.merges.values() {
+            // `right` is the absorbed shard. Its slots go to the shard that remains.
             if absorbed.contains(&merge.absorbed_shard_id)
                 && let Some(right) = meta.map.shard(merge.absorbed_shard_id)
             {
@@ -425,6 +429,7 @@ impl Cluster {
         let node = *up.get(turn % up.len().max(1))?;
         Some(Route {
             node,
+            // The node is only asked whether it leads, so no epoch is known yet.
             epoch: LeaderEpoch::ANY,
         })
     }

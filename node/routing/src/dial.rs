@@ -19,8 +19,9 @@ use tower_service::Service;
 /// Interval of keep-alive pings on connections between nodes.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// A connection is closed if a ping gets no answer within this time.
+/// So a dead peer is noticed within 5 s. A shorter time would also close connections to busy nodes.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// HTTP/2 flow-control window of a stream: large enough that a link never waits for an update.
+/// HTTP/2 flow-control window of a stream: large enough that a sender does not wait for an update.
 pub const STREAM_WINDOW_BYTES: u32 = 16 << 20;
 /// The same for all streams of a connection.
 pub const CONNECTION_WINDOW_BYTES: u32 = 32 << 20;
@@ -106,6 +107,7 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
+        // The URI is ignored: a connector belongs to one channel, and has its address.
         let Self { tls, address } = self.clone();
         Box::pin(async move { tls.dial(&address).await.map(TokioIo::new) })
     }

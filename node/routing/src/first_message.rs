@@ -45,6 +45,7 @@ impl Router {
     ) -> Result<Result<(), CommandError>, OperationError> {
         // A user who asks to follow cannot read the posts yet, so the check reads as their author.
         let reader = conversation.author().unwrap_or_else(|| user.clone());
+        // A stale state may allow the write. The leader asks a quorum only before it rejects.
         let query = query::ReadCheck::without_quorum(reader, conversation.clone());
         Ok(match self.query(query, deadline).await? {
             Err(CommandError::ConversationNotFound | CommandError::NotAMember) => {
@@ -70,6 +71,7 @@ impl Router {
     }
 
     /// Sends a message that was rejected with [`CommandError::NeedsLookup`].
+    /// It does not return that error for a direct conversation, because it supplies the setting.
     pub async fn send_first_message(
         &self,
         message: SendMessageRef<'_>,
@@ -84,6 +86,7 @@ impl Router {
             Some((first, _)) => first,
             None => return Ok(Err(CommandError::ConversationNotFound)),
         };
+        // A conversation may exist and still await its first message, after a contact request.
         if rules.is_reserved {
             let begun = self.check_begun(message.conversation, message.sender, deadline);
             if let Err(error) = begun.await? {

@@ -17,6 +17,9 @@
 //! A node ignores frames of unknown kinds. So a later release may send a new kind to nodes of this
 //! one, if losing the frame does no harm. Everything that must arrive goes through the router,
 //! which checks the cluster version.
+//!
+//! A frame's header has its kind, a shard and a *correlation*: the sender's number for an
+//! operation, which the answer repeats.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use carillon_codec::{Encode as _, Reader};
@@ -74,7 +77,8 @@ const STATUS_MOVED: u8 = 6;
 const STATUS_UNKNOWN: u8 = 7;
 
 /// The limits that a leader can name in an answer.
-/// An answer has the index, so add new names only at the end.
+/// An answer has the index, so add new names only at the end. An older node takes an unknown index
+/// for a malformed answer, so send a new name only once the cluster version has it.
 const LIMITS: [&str; 5] = [
     "proposals_waiting_max",
     RESERVE_LIMIT,

@@ -12,6 +12,8 @@
 //! *registry*. A node has none until the meta group has started, so it then relies on its
 //! configuration. Nodes learn about each other with the call `Identify`. A *watermark* is the last
 //! durable batch of a node's log that a peer has seen; it exposes an old copy of a data directory.
+//! The *initial peers* are the nodes that the configuration names for the creation. Their entries,
+//! as the creator stores them, are the *bootstrap nodes*. *Contacts* are stored peer addresses.
 //!
 //! Owner of the state: the node's meta records in the state store.
 
@@ -148,6 +150,7 @@ impl Identity {
                 .iter()
                 .flat_map(|join| join.peers.clone())
                 .collect(),
+            // A node that is not among its initial peers did not take part in the creation.
             has_joined: !config.initial_peers.iter().any(is_own),
             moved: MovedNodes::default(),
             caller_address: RwLock::default(),
@@ -396,6 +399,7 @@ impl Identity {
                 // yet. In the last case, the next round asks again.
                 if answer.cluster_id.is_empty() {
                     let (min, max) = (answer.cluster_version_min, answer.cluster_version_max);
+                    // The cluster starts with the newest version that all peers support.
                     version = version.min(SupportedVersions::new(min, max).max);
                     fresh.push(NodeInfo {
                         node_id: NodeId(peer.node_id),

@@ -105,7 +105,8 @@ impl Admission {
 }
 
 /// Registers a new node in place of the one at this node's address. Waits until all shards of the
-/// old one have a majority without it.
+/// old one have a majority without it. The damaged data may be the last copy of something, so the
+/// caller must keep it until this returns.
 ///
 /// # Errors
 /// When the cluster rejects this node, or has no other.
@@ -141,7 +142,8 @@ pub async fn join_as_replacement(
     Ok(Admission { identity, answer })
 }
 
-/// A request without a token and without damage.
+/// A request without a token and without damage. The range of cluster versions says which formats
+/// and commands this release understands.
 fn join_request(config: &Config, identity: &str) -> JoinRequest {
     let (own, supported) = (config.node_info(identity), config.supported());
     JoinRequest {

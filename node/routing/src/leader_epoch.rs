@@ -5,6 +5,8 @@
 //! term, a later leader has a larger replica id, as in openraft's leader ids. So the epochs of all
 //! replicas are totally ordered.
 //!
+//! To *hand back* a proposal is to return it as rejected, or with an unknown outcome.
+//!
 //! Epochs keep the commands of a router in order. The router sends each operation with the epoch
 //! that it knows, and the leader accepts it only in that epoch. If the leader hands back command 1,
 //! then command 2 in flight names an ended epoch and fails, too. So it cannot overtake the
@@ -34,6 +36,7 @@ impl LeaderEpoch {
         count: 0,
     };
     /// Later than all other epochs.
+    /// A leader's queue takes it when it is drained, so that it admits no further command.
     pub const NEVER: LeaderEpoch = LeaderEpoch {
         term: u64::MAX,
         replica: ReplicaId(u64::MAX),

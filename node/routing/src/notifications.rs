@@ -80,7 +80,8 @@ impl Router {
         self.ask_each(queries, query, deadline).await
     }
 
-    /// Sends one query to each shard with some of the conversations.
+    /// Sends one query to each shard with some of the conversations. The shard must answer with one
+    /// item for each question, in their order.
     async fn ask_each<S: Subject + Clone, Q: TypedQuery<Answer = Vec<T>>, T>(
         &self,
         questions: &[S],
@@ -126,6 +127,7 @@ impl Router {
                 users,
             };
             let users = self.query(query, deadline).await??;
+            // `ask_shards` has grouped the users by shard, so any of their slots will do.
             let Some(slot) = users.first().map(UserId::slot) else {
                 return Ok(());
             };

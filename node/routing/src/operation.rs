@@ -7,6 +7,9 @@
 //! stored messages into the inboxes of the shard's users. The leader may keep deliveries briefly in
 //! memory, in its *delivery buffer*. A *run* there is consecutive messages of one conversation for
 //! the same users.
+//!
+//! A *sink* is a callback that gets a result, so that the caller needs no task to wait for it. The
+//! *meta group* is the Raft group with the cluster's own state.
 
 use std::any::type_name;
 use std::fmt;

@@ -62,6 +62,9 @@ impl Router {
 
         for _ in 0..CLAIMS_MAX {
             let claimed = self.infallible_command(&claim, deadline).await?;
+            // Earlier owners stay in the claim until their targets are deleted. So a retry, or a
+            // concurrent registration, still finds and revokes them. A background job of the
+            // owner's shard usually releases them.
             for owner in &claimed.earlier {
                 let revoke = change(owner, PushTargetChange::Revoke(owner.registration));
                 self.infallible_command(&revoke, deadline).await?;

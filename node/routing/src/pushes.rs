@@ -41,7 +41,7 @@ pub enum EntryKind {
     /// An encoded `v1.ConversationState`.
     State = 1,
     /// Like `Message`, for a message that adds the users to a large group, or that makes their group
-    /// large.
+    /// large. Their node must then subscribe to the group's timeline.
     Enlarging = 2,
     /// An encoded `v1.Contact`.
     Contact = 3,
@@ -55,7 +55,8 @@ pub enum EntryKind {
 
 /// The first byte of a push with an entry of a timeline.
 const TIMELINE: u8 = 5;
-/// The same for an entry whose members the node must conceal.
+/// The same for a system message that names members of a group with hidden members. The receiving
+/// node removes the ids that a reader may not see.
 const CONCEALED_TIMELINE: u8 = 16;
 /// The first byte of a push about a user's presence.
 const PRESENCE: u8 = 6;
@@ -80,7 +81,8 @@ pub struct PushPosition {
     pub index: u64,
 }
 
-/// Something whose changes a stream needs while it watches its feed or a support team.
+/// Something whose changes a stream needs while it watches its feed or a support team. A *feed* has
+/// the posts and channels that a user follows. The push names only the topic, without content.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Encode)]
 pub enum FeedTopic {
     /// What is delivered to a user: posts of ordinary authors, follows, blocks and channels.
@@ -355,7 +357,10 @@ fn write_timeline_update(buffer: &mut BytesMut, update: &TimelineUpdate) {
     buffer.put_slice(&update.message);
 }
 
-/// Appends an id after its length. The id must have at most 255 bytes.
+/// Appends an id after its length. The id must have at most 255 bytes, and nothing checks that.
+///
+/// A user id always fits. The id of a direct conversation, or of a thread in it, contains two user
+/// ids and can be longer. Its length then wraps, and the receiver misreads the push.
 pub(crate) fn put_id(buffer: &mut BytesMut, id: &[u8]) {
     buffer.put_u8(id.len() as u8);
     buffer.put_slice(id);

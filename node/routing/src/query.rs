@@ -13,6 +13,10 @@
 //! messages of a *large group* are in no inbox, so lists and badges need its *summary*. A *holder*
 //! is a conversation or a user that uses an uploaded file. The *cold tier* is the object store with
 //! old messages, in files called *segments*.
+//!
+//! A *topic* is one thing whose changes a leader pushes to nodes, such as an inbox. A *piece* is a
+//! part of a message that is still being written. The *ledger* lists changes of accounts outside
+//! the cluster, so that a restore can apply them again.
 
 mod answers;
 mod parts;

@@ -26,8 +26,11 @@ pub struct ResolvedMessages {
     /// The message id of each of them; 0 if it does not exist.
     pub message_ids: Vec<u64>,
     /// The conversations of the messages.
+    /// It may also have those of references after the end of the page.
     pub conversations: HashMap<String, v1::Conversation>,
     /// The last entry of the conversation of each preview, and of each message that does not exist.
+    /// A reference beyond it names an entry that the conversation has lost, as in a restore. The
+    /// end for a preview may be outdated, because a replaced leader may answer that query.
     pub ends: HashMap<ConversationId, Seq>,
 }
 

@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 /// A node that does not answer within this time counts as unreachable.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a round waits for a node whose last request has timed out. The request continues, so
-/// the next round waits for a node that is only slow.
+/// How long a round waits for a node whose last request has timed out. The request continues in the
+/// background. If it ends within [`ANSWER_TIMEOUT`], later rounds give the node the full time.
 const TIMED_OUT_WAIT: Duration = Duration::from_millis(250);
 /// The minimum time between the starts of two shared rounds, for each node that they ask.
 const PAUSE_PER_NODE: Duration = Duration::from_millis(5);
@@ -47,6 +47,7 @@ impl Rounds {
             // it.
             let task = tokio::spawn(async move {
                 let answer = timeout(ANSWER_TIMEOUT, request).await;
+                // Only a timeout marks the node. A request that fails in time delays no round.
                 if answer.is_ok() {
                     timed_out.lock().remove(&node);
                 } else {

@@ -22,6 +22,9 @@
 //! its attempt has an answer. Only batches of deliveries to inboxes have no deadline. They must not
 //! be lost, so no limit rejects them, and the router retries them instead.
 //!
+//! The *breaker* of a lane limits what enters it, and a *share* is an operation's part of those
+//! limits. To *retract* is to mark all operations in flight as failed, with unknown outcomes.
+//!
 //! Owner of the state: the lane's mutex. Callers' sinks are called without holding it. Code that
 //! locks two lanes locks the one that hands over first.
 
@@ -68,6 +71,7 @@ use crate::throttles::{DELIVERY_LAG_LIMIT, Throttles};
 use crate::versioned::VersionedRequest;
 
 /// Maximum number of operations in a lane, both waiting and in flight.
+/// Completed ones behind an earlier one in flight count, too, because they still take memory.
 pub const LANE_OPERATIONS_MAX: usize = 100_000;
 
 /// Interval between checks of deadlines, while operations are outstanding.
@@ -496,10 +500,12 @@ impl Router {
             let Some(mut operation) = state.waiting.pop_front() else {
                 return;
             };
+            // Only a query is dropped without its caller. Some callers of commands do not wait.
             if operation.is_abandoned() {
                 continue;
             }
 
+            // The answer names this number, which gives the position in `in_flight`.
             let sequence = state.first_sequence + state.in_flight.len() as u64;
             let numbered = self.numbering.number(&mut operation);
             let payload = numbered.as_ref().unwrap_or(&operation.payload);
@@ -510,6 +516,7 @@ impl Router {
                     state.unsettled += 1;
                     state.sent_to = Some(route);
                 }
+                // Only an operation with a deadline may fail here. A delivery takes the last arm.
                 Err(AttemptError::Overloaded { limit, max }) if operation.deadline.is_some() => {
                     let error = OperationError::Overloaded { limit, max };
                     completed.push(operation.not_executed(lane.shard, error));
@@ -534,6 +541,7 @@ impl Router {
     }
 
     /// Chooses a new route once nothing is in flight.
+    /// Before that, an operation in flight could still fail, and a later one would overtake it.
     fn recover(&self, lane: &Lane, state: &mut LaneState) {
         if state.route.is_some() || state.unsettled > 0 {
             return;

@@ -27,6 +27,8 @@ struct Part<T> {
 impl Router {
     /// Queries all shards that have some of `items`, several at a time. Retries if a split moves
     /// items meanwhile. Returns each answer with the positions of its items.
+    /// The answers have no order. `deadline` only ends the retries, so `ask` needs its own time
+    /// limit.
     pub async fn ask_shards<T, A, F>(
         &self,
         items: &[T],
@@ -63,6 +65,8 @@ impl Router {
 
             match answers {
                 Err(failure) if failure.is_moved() && Instant::now() < deadline => {
+                    // This wait is short also if the routing stays the same, so the loop reaches
+                    // its deadline.
                     self.rerouted(version).await;
                 }
                 answers => return answers,

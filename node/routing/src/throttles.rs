@@ -44,7 +44,8 @@ struct Announcement {
 pub struct Throttles(RwLock<BTreeMap<NodeId, Announcement>>);
 
 impl Throttles {
-    /// Throttles conversations that this node leads, on all nodes.
+    /// Throttles conversations that this node leads, on all nodes. The caller passes at most
+    /// [`THROTTLED_TOGETHER_MAX`], and repeats the call every [`THROTTLE_INTERVAL`].
     pub fn announce(&self, cluster: &Cluster, conversations: &[ConversationId]) {
         // Nodes without an overload send nothing. Their last announcement expires.
         if conversations.is_empty() {
@@ -82,6 +83,7 @@ impl Throttles {
     }
 
     /// The number of conversations that a node has just throttled. Also drops old announcements.
+    /// Nothing else does, but each node has at most one.
     pub fn recent_count(&self, node: NodeId) -> usize {
         let mut all = self.0.write();
         all.retain(|_, last| last.at.elapsed() < REPORTED_TIME);

@@ -12,6 +12,9 @@
 //! Owner of the state: the node's log, in groups that are no shards and have no entries. Their vote and
 //! committed values hold these records. The watermarks of peers go to disk with the log's next batch,
 //! and cause no write.
+//!
+//! A *batch* is one write of the log, which all Raft groups of a node share. The *state store* is
+//! the database with the applied state. A *link* is an open connection between two nodes.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +34,8 @@ const OWN_GROUP: GroupId = GroupId(1 << 16);
 /// The key of the state store's record with a watermark of its log, which binds the two.
 const WATERMARK_RECORD: &[u8] = b"watermark";
 const HANDSHAKE_KEY: &str = "carillon-handshake-bin";
-/// Maximum number of processes that a log remembers.
+/// Maximum number of processes that a log remembers. Each handshake carries them all. A rollback
+/// that concerns only the batches of earlier processes is not detected.
 const BOOTS_MAX: usize = 32;
 
 /// A durable batch of a node's log.
@@ -216,6 +220,8 @@ impl Watermarks {
         let bound: Option<Watermark> = decoded(store.meta_get(WATERMARK_RECORD)?)?;
 
         let damage = match bound {
+            // Each start writes the record before its history. So a history without it means that
+            // the store was lost.
             None if !history.ends.is_empty() => Some("the state is missing"),
             Some(bound) if !history.contains(bound) => {
                 Some("the Raft log is missing, or is not the one of the state")

@@ -58,6 +58,7 @@ fn invalid(why: &str) -> Failure {
 }
 
 /// Converts the filter of a request. The decoder has limited its depth.
+/// It checks only the form, and not the names and types of attributes.
 pub(super) fn filter_of(filter: &v1::SearchFilter) -> Result<Filter, Failure> {
     let several = |several: &v1::SearchFilters| -> Result<Vec<Filter>, Failure> {
         if several.filters.is_empty() {

@@ -20,7 +20,8 @@ const SHARE_BYTES: usize = 512 << 10;
 /// Maximum number of deferred messages, which bounds the memory. Further ones are indexed at once.
 const DEFERRED_MAX: usize = 100_000;
 
-/// A message that a later pass indexes.
+/// A message that a later pass indexes. That pass reads the message again, so it cannot undo an
+/// edit or a deletion that was indexed in the meantime.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct DeferredMessage {
     pub conversation: ConversationId,
@@ -43,6 +44,8 @@ pub(super) struct Backlog {
 
 impl Backlog {
     /// Renews all shares, and returns the oldest deferred messages that fit into them.
+    /// A sender whose queue remains has used the whole share, so their new messages wait, too.
+    /// The returned messages no longer count in [`Self::earliest_stored_at`].
     pub fn begin_pass(&mut self) -> Vec<DeferredMessage> {
         self.used_bytes = HashMap::new();
         let mut due = Vec::new();

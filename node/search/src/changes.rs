@@ -112,7 +112,8 @@ impl Changes {
     }
 
     /// Records that searches find everything that was taken, except messages that are deferred
-    /// since the given time.
+    /// since the given time. A pass *defers* the texts beyond a sender's share to later passes, so
+    /// that one user's burst does not delay all others.
     pub(super) fn confirm(&self, deferred_since: Option<Instant>) {
         self.pending.lock().taken_since = deferred_since;
     }
@@ -127,6 +128,7 @@ impl Changes {
 
     /// Waits at least `pace` and until something has changed, but at most `idle`. Returns false
     /// when the indexer must stop.
+    /// `pace` lets one commit cover many changes, and must not exceed `idle`.
     pub(super) fn wait(&self, pace: Duration, idle: Duration) -> bool {
         let began = Instant::now();
         let mut pending = self.pending.lock();

@@ -20,6 +20,8 @@ use carillon_search_index::Part;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub(super) struct Coverage {
     /// The name of each part, with the slots that lack it, in order.
+    /// A complete part stays with an empty list, because the keys are also the stored definition.
+    /// The name of an attribute's part includes its type, so a changed type is a new part.
     lacking: BTreeMap<String, Vec<SlotRange>>,
     /// The next entry to read in a slot that is partly done.
     pub position: Option<(ConversationId, Seq)>,
@@ -68,7 +70,7 @@ impl Coverage {
         })
     }
 
-    /// The names of the parts that a slot lacks.
+    /// The names of the parts that at least one slot lacks.
     pub fn lacking_parts(&self) -> Vec<String> {
         let lacking = self.lacking.iter().filter(|(_, slots)| !slots.is_empty());
         lacking.map(|(name, _)| name.clone()).collect()

@@ -24,7 +24,7 @@ pub(super) enum Entry {
 
 /// Decides what to do about an entry.
 pub(super) fn entry(conversation: &ConversationId, seq: Seq, record: &MessageRecord) -> Entry {
-    // Only system messages do not count as unread.
+    // `countable` means that an entry can count as unread. It is false only for system messages.
     if !record.countable {
         return record
             .changed
@@ -50,6 +50,7 @@ pub(super) fn entry(conversation: &ConversationId, seq: Seq, record: &MessageRec
         file_names: read.names,
         has: read.has,
         attributes: content.attributes.into_iter().collect(),
+        // The recipient has shadow-blocked the sender, so only the sender may find it.
         is_withheld: record.is_withheld,
     })
 }
@@ -73,6 +74,7 @@ pub fn text_of(content: &v1::Content) -> String {
 }
 
 /// Maximum depth of nested forwarded messages that are read.
+/// It equals the gateway's `FORWARDS_DEPTH_MAX`, so it cuts off no message that was accepted there.
 const DEPTH_MAX: usize = 3;
 
 /// The searchable parts of a content, collected from its attachments and forwarded messages, too.

@@ -64,7 +64,9 @@ impl State {
         self.free += 1;
         if let Some(searcher) = self.searchers.get_mut(user) {
             searcher.has_place = false;
-            // The queue of all backends may never empty, so their time would grow without limit.
+            // The queue of all backends may never empty, so their time would grow without limit,
+            // and each user would always go first. Their time stays 0; they still hold one place
+            // at most.
             if !user.is_empty() {
                 searcher.used += used;
             }
@@ -87,7 +89,8 @@ impl Places {
         })))
     }
 
-    /// Waits for a place. Cancel-safe.
+    /// Waits for a place. Cancel-safe. A cancelled search stays in the queue, and counts against
+    /// the limit, until its turn comes.
     pub async fn acquire(self: &Arc<Self>, user: &str) -> Result<SearchPlace, SearchQueueFull> {
         let max = match user {
             "" => WAITING_OF_BACKENDS_MAX,

@@ -20,6 +20,9 @@
 //! *defers* the messages of a sender who exceeds a fair share. Indexing a message again replaces
 //! it, so reading too much is always safe.
 //!
+//! An *entry* is an item of a conversation's timeline: a message, or a system message, which is not
+//! `countable`. An edit or a deletion is an entry, too, and names the message that it changes.
+//!
 //! Owner of the state: the index's writer and its watermark, which change together.
 
 mod reindex;
@@ -59,8 +62,9 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay after an error of the disk or the cold tier.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
-/// Entries stored this shortly before the last indexed one may not have been recorded. After a
-/// start they are read again.
+/// How far the watermark stays behind a shard's last entry. A replica records a change only after
+/// it has stored the entry, so a snapshot may have entries that the pass has not taken. The margin
+/// must exceed that delay. A larger one only reads more entries again after a start.
 const REREAD_MS: i64 = 10_000;
 /// Number of messages that are written to the index at a time.
 const DOCUMENTS_TOGETHER: usize = 1_000;
@@ -236,6 +240,7 @@ impl Indexer {
                     RETRY_DELAY
                 }
             };
+            // Waits at least the first duration, and then for a change, until `idle` has passed.
             if !self.sources.changes.wait(COMMIT_INTERVAL.min(idle), idle) {
                 break;
             }
@@ -298,6 +303,7 @@ impl Indexer {
 
         // A due message that this pass does not read is in a shard that is not caught up. That
         // shard is read from its watermark, which has not passed the message.
+        // *Due* messages are the deferred ones that the backlog releases for this pass.
         let due = self.backlog.begin_pass();
         let replicas = self.sources.shards.all();
         let readers: Vec<_> = replicas
@@ -792,6 +798,7 @@ impl Indexer {
         }
         let indexed = self.watermark.slots();
         let coverage = &mut self.watermark.coverage;
+        // A slot that has left the index needs no reindexing.
         coverage.finish(|slot| !indexed.contains(&slot));
         Ok(())
     }

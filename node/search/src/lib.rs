@@ -53,7 +53,8 @@ use carillon_cold::ColdTier;
 use carillon_config::SearchConfig;
 
 const DIRECTORY: &str = "search";
-/// Maximum number of concurrent searches; others wait.
+/// Maximum number of concurrent searches; others wait. Each occupies a thread for up to
+/// `SEARCH_MAX`, so more would shorten the wait but take processor time from chat.
 const SEARCHES_CONCURRENT_MAX: usize = 2;
 /// Time limit of a search. A search that reaches it reports an incomplete result.
 const SEARCH_MAX: Duration = Duration::from_millis(1_500);
@@ -222,6 +223,7 @@ impl Search {
         let progress = self.progress.lock();
         let unindexed = query.attributes().into_iter().find(|attribute| {
             let part = Part::Attribute((*attribute).clone());
+            // All slots lack a part that the definition does not have.
             progress.coverage.lacks(&part, &is_searched)
         });
         unindexed.map(|attribute| attribute.name.clone())
@@ -253,7 +255,8 @@ impl Search {
         self.index.get().is_some()
     }
 
-    /// Waits until a user may search. Application backends search without a user id.
+    /// Waits for a *place*: the right to run one search, which [`Self::search`] takes. Application
+    /// backends search without a user id.
     ///
     /// # Errors
     /// If too many searches of the user wait.

@@ -45,6 +45,7 @@ pub fn search_query(
         let why = "order_attribute and an order by attribute need each other; set both or neither";
         return Err(Failure::new(Reason::InvalidFilter, why));
     }
+    // `posts` searches all posts that the caller may read, instead of the caller's conversations.
     if request.posts && !request.conversation_id.is_empty() {
         let why = "the search has both posts and conversation_id; to search the posts of one user, \
                    set only conversation_id";
@@ -86,6 +87,8 @@ pub fn parse_query(query: &SearchTerms) -> Result<Query, Failure> {
     })
 }
 
+/// Parses a request. `period` turns a typed day into a range of milliseconds since 1970. It returns
+/// `None` for a text that names no period, which alone does not make the query invalid.
 fn parse(
     query: &v1::SearchRequest,
     attributes: &Attributes,

@@ -130,6 +130,7 @@ async fn advance_drain(admin: &Channel, node_id: u64) -> Result<Progress, tonic:
         let request = SetNodeStateRequest {
             node_id,
             state: NodeState::Draining.into(),
+            // With `force`, the cluster would accept that shards become unavailable.
             force: false,
         };
         match call(admin, request).await {
@@ -147,7 +148,9 @@ async fn advance_drain(admin: &Channel, node_id: u64) -> Result<Progress, tonic:
         }
     }
 
-    // If all nodes are being stopped, waiting is useless: none can take the leaderships and the clients.
+    // If all nodes are being stopped, waiting is useless: none can take the leaderships and the
+    // clients. `is_requested` is from before the request above, so a new drain gets this test at
+    // the next poll.
     let mut others = nodes.nodes.iter().filter(|node| node.node_id != node_id);
     // A cordoned node only gets no new replicas.
     let serves = |state| matches!(state, NodeState::Active | NodeState::Cordoned);

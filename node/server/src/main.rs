@@ -22,7 +22,8 @@ use tokio::signal::unix::{SignalKind, signal};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The options of jemalloc, a C string. Hundreds of threads may wait for the disk, and by default each
-/// keeps about 300 KiB of freed memory.
+/// keeps about 300 KiB of freed memory. These options cache only objects up to 1 KiB, and at most
+/// 32 of each size.
 #[cfg(feature = "jemalloc")]
 #[expect(unsafe_code, reason = "jemalloc looks for this symbol")]
 #[unsafe(export_name = "_rjem_malloc_conf")]
@@ -109,7 +110,8 @@ fn main() -> anyhow::Result<ExitCode> {
     } else {
         Mode::Production
     };
-    // The variable of a Pod is empty until the operator knows the ID.
+    // The variable of a Pod is empty until the operator knows the ID. So an empty one permits a new
+    // cluster, while a missing one leaves that to `init`.
     let known = match arguments.existing_cluster.clone() {
         None => KnownCluster::Unknown,
         Some(id) if id.is_empty() => KnownCluster::New,
@@ -180,6 +182,7 @@ fn check(arguments: &Arguments, mode: Mode, known: &KnownCluster) -> anyhow::Res
     if let Some(webhooks) = &config.webhooks {
         carillon_http::trusted_cas("webhooks", webhooks.ca_file.as_deref())?;
     }
+    // `None`: without the webhooks, so this checks only the keys and the CAs of `[push]`.
     let load = |push| carillon_push::Providers::load(push, None, security.clone());
     let providers = config.push.as_ref().map(load).transpose();
     let providers = providers.context("configuration section [push]")?;

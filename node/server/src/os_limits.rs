@@ -31,8 +31,9 @@ const LIMITS: [Limit; 6] = [
         Some(FILES_MIN),
     ),
     limit(Resource::Nproc, "threads", 'u', "NPROC", Some(THREADS_MIN)),
-    // The kernel ends the process when it reaches one of these. A node cannot plan for them: it
-    // runs permanently, receives files of any size, and reserves far more memory than it uses.
+    // At one of these, the kernel ends the process or fails its allocations. A node cannot plan
+    // for them: it runs permanently, receives files of any size, and reserves far more memory than
+    // it uses.
     limit(Resource::Cpu, "CPU time", 't', "CPU", None),
     limit(Resource::Fsize, "file size", 'f', "FSIZE", None),
     limit(Resource::As, "virtual memory", 'v', "AS", None),
@@ -55,7 +56,8 @@ const fn limit(
     }
 }
 
-/// Raises the limits of this process to their maximum, and checks them.
+/// Raises the soft limits of this process to the hard ones, which needs no privilege, and checks
+/// them.
 ///
 /// # Errors
 /// When a limit is too low. The error says how to raise it.
@@ -90,6 +92,7 @@ pub fn raise() -> anyhow::Result<()> {
         );
     }
 
+    // A container or a service may limit threads in its cgroup, which getrlimit(2) does not show.
     if let Some(threads) = cgroup::threads_limit().filter(|threads| *threads < THREADS_MIN) {
         bail!(
             "the cgroup's limit of threads is {threads}, but a node needs at least {THREADS_MIN}; \

@@ -20,7 +20,9 @@ use crate::socket::Socket;
 
 /// The permission bits of the group and of all others.
 const OTHERS: u32 = 0o077;
-/// The directories that a node creates in its data directory.
+/// The directories that a node creates in its data directory. An entry that no list here names
+/// counts as another program's. The rebuild of a damaged node empties all of these but `log` and
+/// `state`, so the others must have only derived data.
 pub(crate) const OWN_DIRECTORIES: [&str; 7] = [
     "cold-cache",
     "log",

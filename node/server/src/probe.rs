@@ -13,7 +13,8 @@ use clap::ValueEnum;
 
 use crate::socket::Socket;
 
-/// Timeout for the answer.
+/// Timeout for the answer. The operator gives its probes 5 s, so the command can still report why
+/// it has failed.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum number of bytes of an answer that are read.
 const ANSWER_BYTES_MAX: u64 = 16 << 10;
@@ -68,7 +69,7 @@ fn get(mut stream: impl Read + Write, path: &str) -> std::io::Result<String> {
     Ok(answer)
 }
 
-/// The address to reach a local node at which listens on all addresses.
+/// Replaces an unspecified listen address, such as `0.0.0.0`, with the loopback address.
 fn reachable(mut address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
         // `[::]` serves IPv4, too, and many containers have no `::1`.

@@ -14,6 +14,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// Maximum number of stored results of a replica.
+/// It also limits the remembered nonces. A caller must fetch its result before this many later ones
+/// are stored. Both lists are only in memory, so a restart empties them.
 const RESULTS_MAX: usize = 16;
 
 /// The result of a checksum request, and the log index at which it holds.
@@ -60,6 +62,8 @@ impl Default for Checksums {
 impl Checksums {
     /// Whether no earlier entry had this nonce. The router may propose a request again if its
     /// outcome was unknown. All replicas answer only the first one.
+    /// A second result would have a later index, and the caller could compare states of two
+    /// indexes.
     pub fn is_first(&self, nonce: u64) -> bool {
         let mut requested = self.requested.lock();
         if requested.contains(&nonce) {
@@ -98,7 +102,8 @@ impl Checksums {
         self.changed.send_modify(|count| *count += 1);
     }
 
-    /// Waits for the result of a request.
+    /// Waits for the result of a request. The caller needs a timeout, because an unknown or evicted
+    /// nonce never gets a result.
     ///
     /// # Errors
     /// [`ChecksumSkipped`].

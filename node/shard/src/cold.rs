@@ -98,6 +98,8 @@ async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, 
         let permit = tokio::time::timeout(READER_WAIT_MAX, readers.acquire()).await;
         let permit = permit.map_err(|_| replica.too_many_queries())?;
         let read = move || {
+            // The read owns the permit, because a blocking thread continues after its caller has
+            // gone.
             let _permit = permit;
             let read = contain(|| {
                 let view = TieredView::new(&reader, &rehydrated);
@@ -257,7 +259,7 @@ impl Replica {
     }
 
     /// Requests the compaction of segments with deleted messages. The answer says whether it was
-    /// done within a short wait.
+    /// done within a short wait. If not, the caller asks again with the same number `request`.
     pub(super) async fn request_compaction(
         &self,
         query: &Query,
@@ -288,6 +290,7 @@ impl Replica {
         if !self.services.disk_monitor.takes_entries() {
             return Err(self.disk_full());
         }
+        // With webhooks, an entry is offloaded only after its event is sent.
         let webhooks_enabled = self.batch_context().webhooks.entries;
         let router = &self.services.router;
         let offloaded = cold.offload(&self.reader, &conversation, webhooks_enabled, router);

@@ -78,7 +78,8 @@ impl ConversationListCache {
     /// Creates a cache of this size.
     #[must_use]
     pub fn new(bytes: usize) -> Self {
-        // Each shard of the cache has a part of the capacity, and admits no list that is longer.
+        // `quick_cache` divides its capacity among its own shards, and admits no list that exceeds
+        // one part. With a single part, a long list fits.
         let options = OptionsBuilder::new()
             .shards(1)
             .estimated_items_capacity(LISTS_EXPECTED)
@@ -126,6 +127,7 @@ impl ConversationListCache {
     }
 
     /// Like [`Self::unread_rows`] for many users, on a blocking thread.
+    /// It reads the rows of all uncached users ahead. That copy does not follow later writes.
     pub fn unread_rows_of_all(&self, view: &impl ReadView, users: &[&UserId]) -> Vec<UnreadRows> {
         let is_cached = |user: &UserId| self.lists.cached.contains_key(user);
         let prefetched = MemoizingView::new(view);

@@ -18,9 +18,11 @@ use carillon_core::TimestampMs;
 /// Number of rounds that may run without a delay after a quiet time.
 const BURST_ROUNDS: i64 = 20;
 /// The allowance of this many nodes is that of a whole cluster. In a large cluster each node is
-/// quiet, but their rounds together would make a log entry for each delivery.
+/// quiet, but their rounds together would make a log entry for each delivery. Above 60 nodes, one
+/// round costs more than the whole burst, so each round waits.
 const NODES_WITH_ALLOWANCE: usize = 3;
-/// Without live messages, deliveries wait for the deferral interval divided by this.
+/// Without live messages, deliveries wait for the deferral interval divided by this. Screens then
+/// wait for deliveries, so the shorter interval trades more log entries for a lower latency.
 pub(crate) const SHORT_INTERVAL_DIVISOR: u32 = 5;
 /// Live messages are common if there is one for this many stored entries.
 const ENTRIES_PER_LIVE_MESSAGE: usize = 4;

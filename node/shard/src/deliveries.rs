@@ -11,6 +11,9 @@
 //!
 //! Has no state: the queue has the buffer. Code that locks both the inbox subscribers and the queue
 //! locks the subscribers first.
+//!
+//! The `Urgency` of a released run says how long it may wait in the queue for a log entry. A
+//! replica is *active* if it leads, and the cluster is neither a standby nor demoted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +40,7 @@ const QUERY_WAIT_MAX: Duration = Duration::from_millis(500);
 
 impl Replica {
     /// Accepts all deliveries of a batch or none, and answers when the unbuffered ones are applied.
+    /// `waiting_max` is the most commands that the queue may hold, with those of this batch.
     pub(crate) fn accept_batch(
         &self,
         epoch: LeaderEpoch,
@@ -52,6 +56,8 @@ impl Replica {
         queue.admits(epoch, items.len(), waiting_max)?;
         let batch = self.answer_batch(source);
 
+        // `header.follows` names the buffer that may still hold earlier deliveries of the sender.
+        // The end of an epoch clears the buffer, and the deliveries in it are then lost.
         // A batch must not overtake its sender's deliveries in a lost buffer, so the sender repeats
         // those first. A later epoch begins with another buffer.
         let buffer = (epoch == queue.leadership().epoch).then(|| queue.buffer.id());
@@ -81,6 +87,7 @@ impl Replica {
                 match queue.buffer.offer(&mut deliver, &item.message, waits, now) {
                     // The conversation's open run, if any, must precede this delivery.
                     Offered::Passed(run) => queue.push_runs(run, Urgency::Delivery),
+                    // `offer` has removed the buffered users from `deliver`.
                     Offered::Buffered(run) => {
                         last_run = last_run.max(Some(run));
                         buffered += users - deliver.users.len();
@@ -132,6 +139,7 @@ impl Replica {
         DeliverBatch::new(Box::new(move |outcome, answer| {
             let settled = match outcome {
                 DeliveryOutcome::Applied => Ok(Response::Delivered(answer)),
+                // `None`: this replica names no other leader for the retry.
                 DeliveryOutcome::NotApplied => Err(AttemptError::Retry(None)),
                 DeliveryOutcome::Moved => Err(AttemptError::Moved),
                 DeliveryOutcome::ReadOnly => Ok(Response::Reply(Reply::ReadOnly)),

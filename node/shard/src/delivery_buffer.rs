@@ -25,12 +25,14 @@ use hashbrown::HashMap;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The age from which a run joins the next log entry.
+/// The age from which a run joins the next log entry. Until [`DUE_AGE`], it can thus share an entry
+/// that other commands cause.
 const READY_AGE: Duration = Duration::from_millis(750);
 /// The age at which a run starts a log entry.
 const DUE_AGE: Duration = Duration::from_millis(900);
 /// While an open run is older, the shard is behind and opens no other. Batches then wait for their
 /// commit, so that the delivery window limits them.
+/// That window is the number of deliveries that a sending node may have in flight.
 const LATE_AGE: Duration = Duration::from_secs(1);
 
 /// Maximum number of messages in a run, and of its deliveries.
@@ -133,6 +135,8 @@ impl DeliveryBuffer {
     }
 
     /// Takes the users of a delivery who do not wait for it, if that saves work.
+    /// A user `waits` if one of their streams or calls could learn of the message only from this
+    /// delivery. `message` is the envelope, followed by the encoded `v1.Message`.
     pub fn offer(
         &mut self,
         deliver: &mut Deliver,
@@ -148,7 +152,8 @@ impl DeliveryBuffer {
     }
 
     /// Moves the users who do not wait into the conversation's `open` run, or into a new one.
-    /// `None` means that the delivery is unchanged; the caller then releases the open run.
+    /// `None` means that the delivery is unchanged; the caller then releases the open run, so that
+    /// the delivery cannot overtake it.
     fn try_buffer(
         &mut self,
         deliver: &mut Deliver,
@@ -227,6 +232,7 @@ impl DeliveryBuffer {
     }
 
     /// The runs of a user that are not applied.
+    /// The shard releases them before a command or a query that needs the user's inbox.
     pub fn runs_of(&self, user: &UserId) -> impl Iterator<Item = RunNumber> {
         let hash = hash(user);
         let runs = self

@@ -1,9 +1,9 @@
 //! Applies log entries so that a bad block or a bug stops one replica, and not the node.
 //!
-//! A *bad block* is damage in the state on this disk. Both state machines use this module. It
-//! catches the panic, and names the failed entry and its command. An operator can then skip the
-//! entry. Leaders reject commands with the same hash afterwards, because the sender would retry and
-//! stop the shard again.
+//! A *bad block* is damage in the state on this disk. The state machines of the shards and of the
+//! meta group use this module. It catches the panic, and names the failed entry and its command. An
+//! operator can then skip the entry. Leaders reject commands with the same hash afterwards, because
+//! the sender would retry and stop the shard again. Other releases, which may have a fix, do not.
 //!
 //! Has no state.
 
@@ -96,6 +96,7 @@ pub(crate) fn apply_contained<T>(
             term,
             proposed_here: entry.proposed_here,
             // The number of finished commands is the index of the one that has failed.
+            // The hash is also 0 if the failure came after the last command.
             command_hash: commands().get(finished).map_or(0, command_hash),
             reason,
         }

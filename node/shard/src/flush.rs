@@ -33,7 +33,8 @@ use crate::replicas::Replicas;
 const FLUSH_AFTER: Duration = Duration::from_secs(300);
 /// Interval between checks whether a flush is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A flush younger than this also serves the other shards of the same round.
+/// A flush younger than this also serves the other shards of the same round. Its applied records
+/// may be a little old, which is safe: a shard then only purges less.
 const ROUND: Duration = Duration::from_secs(2);
 
 /// The log is retained up to the size of the state divided by this. A lagging replica gets the log
@@ -211,7 +212,8 @@ pub async fn run(
 
         let bytes = log.stats().bytes;
         let written = bytes.saturating_sub(bytes_before);
-        // The disk monitor accepts no commands while the disk is nearly full.
+        // `accepts_commands` is false while the disk is nearly full. A flush then writes the
+        // store's memory, the *memtable*, only if it fits.
         let due = written >= config.flush_after_bytes
             || (written > 0 && flushed_at.elapsed() >= FLUSH_AFTER)
             // While the disk is nearly full: a flush frees more of the log than it writes.
@@ -280,6 +282,9 @@ pub fn state_bytes(store: &Store, replica: &Replica) -> u64 {
 /// Purges the first entries of those logs that still begin at their first entry. Other replicas may
 /// need the rest, so little more is purged. A replica that is added later then gets a snapshot.
 /// Returns false if a purge failed; the failure is logged.
+///
+/// A new replica must not replay the log from its start: after a split or merge, those entries are
+/// about other data. It rejects them, but a leader sends a snapshot only after a purge.
 pub async fn purge_log_starts(flusher: &Flusher, replicas: &[Arc<Replica>]) -> bool {
     let whole = |replica: &Arc<Replica>| {
         let status = replica.group().status();

@@ -1,5 +1,5 @@
-//! Hides invited users from each other. One system message names all users of a call, but they are
-//! no members and may be strangers to each other.
+//! Hides invited users from each other. One system message names all users whom one request has
+//! invited. They are no members, and may be strangers to each other.
 //!
 //! Members see all names. For a read of an inbox, `hide_others` changes the decoded message. For a
 //! push, `InvitationDelivery` decodes the *delivery*, an envelope and the encoded message, once for
@@ -65,6 +65,7 @@ impl InvitationDelivery {
     }
 
     /// Encodes the delivery so that it names only this user.
+    /// The caller must check [`Self::names`] first, because this adds any user.
     pub fn encode_for(&self, user: &UserId) -> Bytes {
         let mut message = self.message.clone();
         if let Some(ids) = named(&mut message) {

@@ -369,6 +369,9 @@ impl Replica {
     }
 
     /// Handles leadership changes, due runs and push positions until the group ends.
+    ///
+    /// A *run* is the buffered deliveries of one conversation, which become one command. A *push
+    /// position* is the log index through which the leader has told its subscribers all changes.
     pub async fn run(self: Arc<Self>) {
         // Cancel-safe: a run is released without an await.
         tokio::select! {
@@ -433,6 +436,8 @@ impl Replica {
             let stale = queue.set_leadership(first_epoch(now), here, here && now.me_leading);
             (before, stale, queue.leadership())
         };
+
+        // `false`: these commands have left the queue as rejected, and not as a log entry.
         self.services.batcher.dequeued(stale.len(), false);
         let stale = stale.into_iter().map(|proposal| proposal.origin);
         self.reject(stale, self.leader());
@@ -558,7 +563,8 @@ impl Replica {
         self.retired.load(Ordering::Acquire)
     }
 
-    /// Stops accepting operations, and rejects the waiting ones.
+    /// Stops accepting operations permanently, and rejects the waiting ones. Draining gives the
+    /// queue an epoch that no later leadership can follow.
     pub fn stop(&self) {
         let waiting = self.queue.lock().drain();
         self.services.batcher.dequeued(waiting.len(), false);

@@ -64,7 +64,8 @@ impl Load {
         self.applied.fetch_add(commands, Ordering::Relaxed);
     }
 
-    /// Adds the average of a shard that this one has absorbed.
+    /// Adds the average of a shard that this one has absorbed in a merge. Without that, the average
+    /// would show the added load only after minutes.
     pub fn absorb(&self, per_second: u64) {
         self.mean.lock().per_second += per_second as f64;
     }

@@ -56,7 +56,8 @@ pub struct ShardMachine {
     shared: Shared,
     fanout: Arc<Fanout>,
     new_messages: NewMessages,
-    /// The owners of the keys that the open batch has written.
+    /// The owners of the keys that the open batch has written. `note_changes` records them, so that
+    /// a subscribed node learns what it has missed during a change of the leader.
     changed: Vec<Bucket>,
     /// Dropped with the machine, after the store's shard. This resolves [`MachineEnded`].
     _lives: oneshot::Sender<Infallible>,
@@ -82,6 +83,7 @@ struct BatchStart {
     slots: SlotRange,
     merges: MergeState,
     cluster_version: ClusterVersion,
+    /// This thread's count of reads that waited for the disk. Its growth turns the prefetcher on.
     slow_reads: u64,
 }
 
@@ -500,6 +502,7 @@ fn commit(
     clock: &mut ShardClock,
     events: &BatchEvents,
 ) -> Result<(), StoreError> {
+    // A split and a merge each end their batch (`ends_batch`), so a batch never has both.
     match (&events.split, &events.merged) {
         (None, None) => batch.commit_with_merge_state(applied, *clock, events.merges),
         (None, Some(right)) => {
@@ -584,7 +587,8 @@ impl Machine for ShardMachine {
         self.publish_changes(&events);
         self.on_shard_changes(&start, &events);
 
-        // The request has ended the batch, so all replicas hash the state at the same log index.
+        // The request has ended the batch, so all replicas hash the state at the same log index. A
+        // request that was proposed twice has the same nonce, and only its first entry counts.
         if let Some((nonce, index)) = events.checksum
             && self.shared.checksums.is_first(nonce)
         {

@@ -29,6 +29,7 @@ use crate::Replica;
 use crate::queue::{Origin, Proposal};
 
 /// Timeout for applying a proposed step on this replica.
+/// It cancels nothing, and only returns control to the controller, which repeats the step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a merge step failed.
@@ -143,6 +144,8 @@ impl Replica {
             return Err(MergeStepError::NotLeader);
         }
         failpoint::hit(point);
+        // A step needs no order among other commands, so any epoch will do. It needs no reply
+        // either, because the merge state shows its result.
         let proposal = Proposal {
             command: command.encoded(),
             origin: Origin::Nobody,
@@ -179,6 +182,8 @@ impl Replica {
     /// shard was prepared.
     pub(super) fn on_merge_rolled_back(&self) {
         if self.is_active() {
+            // `true` means that this node leads. Repeating it makes the fan-out read the outbox
+            // again.
             self.services.fanout.on_leadership_change(self.shard, true);
         }
     }
@@ -195,9 +200,12 @@ impl Replica {
     ) -> (Vec<Origin>, Vec<Effects>) {
         let stale = {
             let mut queue = self.queue.lock();
+            // Restrict the queue under the same lock that ends the epoch. Otherwise the returning
+            // commands could be proposed and rejected again.
             queue.set_merge_prepared(self.merges().prepared_by.is_some());
             queue.end_epoch(epoch)
         };
+        // `false`: these commands have left the queue without being proposed.
         self.services.batcher.dequeued(stale.len(), false);
         let all = origins.into_iter().zip(effects);
         let (pending, done): (Vec<_>, Vec<_>) =

@@ -173,6 +173,7 @@ impl Machine for MetaMachine {
                         Reply::Skipped
                     };
 
+                    // Keep a new reply, or replace `Skipped` with the first attempt's, if known.
                     if let Some(attempt) = attempt {
                         self.outcomes.keep_or_restore(attempt.id, &mut reply);
                     }

@@ -73,7 +73,8 @@ impl Outcomes {
         }
     }
 
-    /// Drops all replies, because some are of commands whose changes were undone.
+    /// Drops all replies, because some are of commands whose changes were undone, as after a failed
+    /// batch. The replies do not name their shard, so those of the other shards go, too.
     pub(crate) fn clear(&self) {
         *self.replies.lock() = Replies::default();
     }

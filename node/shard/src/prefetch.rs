@@ -96,6 +96,8 @@ impl Prefetcher {
             let subscribers = subscribers.clone();
             running.spawn_blocking(move || {
                 let before = slow_reads();
+                // The order does not matter: each dry run starts from the same state and clock, and
+                // sees no writes of the others.
                 for ((at, batch_context), command) in std::iter::from_fn(|| runs.lock().pop()) {
                     let mut clock = clock;
                     let mut context = ApplyContext::new(shard, slots, at, &mut clock)
@@ -131,6 +133,7 @@ impl Prefetcher {
 }
 
 /// Divides a command about many users or conversations, so that several threads fetch for it.
+/// The parts are only for dry runs, so they must read the same records but need not write the same.
 fn parts(command: Command) -> Vec<Command> {
     match command {
         Command::Deliver(mut all) => {

@@ -3,7 +3,8 @@
 //! A replica *arms* itself here when its queue needs a log entry. In a *round*, all armed replicas
 //! propose. A *delivery* adds a message to inboxes; under load all nodes send theirs at the same
 //! multiples of the deferral interval. *Bulk* commands are the steps of notifications for many
-//! users.
+//! users. The *deferral interval* (`raft.deferral_interval`) is how long a command that is not
+//! urgent may wait.
 //!
 //! The first command after a pause is proposed at once. Under load, all shards of the node propose
 //! together: their entries share one log write, one fsync and one frame to each peer, and each
@@ -57,6 +58,7 @@ struct DeferredRound {
     replicas: Vec<Weak<Replica>>,
     /// When the round starts; `None` without replicas.
     start: Option<Instant>,
+    /// The pace of the commands that are no deliveries.
     deferral: Deferral,
     /// The pace of deliveries. It only tells whether those of other nodes are likely to follow.
     deliveries: Deferral,
@@ -249,6 +251,7 @@ impl ProposalBatcher {
                 continue;
             };
             if let Some(replica) = replica.upgrade() {
+                // The queue holds its bulk commands back until this turn.
                 replica.queue.lock().release_bulk();
             }
             let turn = self.bulk_turn(longest);

@@ -24,11 +24,14 @@ pub struct ProposalPause {
 
 impl Replica {
     /// Pauses proposals, and waits until all proposed entries are applied. Returns `None` if this
-    /// replica does not lead, or is already paused.
+    /// replica does not lead, or is already paused. The wait has no time limit, so the caller must
+    /// set one. Dropping the future ends the pause.
     pub async fn pause(self: &Arc<Self>) -> Option<ProposalPause> {
         let pause = {
             let mut queue = self.queue.lock();
             let epoch = queue.leadership().epoch;
+            // A ready replica leads, and has applied everything that earlier leaders have
+            // committed.
             let is_paused = queue.is_ready() && queue.pause();
             is_paused.then(|| ProposalPause {
                 replica: self.clone(),

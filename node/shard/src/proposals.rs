@@ -47,7 +47,7 @@ const STEPS_WAITING_EXTRA: usize = 64;
 
 impl Replica {
     /// Whether the disk has space for a command. Always true for the meta group, whose commands are
-    /// few and small.
+    /// few and small. The disk's reserve is for commands that free space or stop an attacker.
     fn has_disk_space(&self, command: &[u8]) -> bool {
         let disk = &self.services.disk_monitor;
         disk.accepts_commands()
@@ -179,7 +179,8 @@ impl Replica {
             (urgency, queue.has_bulk() && !had_bulk)
         };
 
-        // Bulk commands join no other entry, so the first one must request a turn for them.
+        // A *bulk* command is a step of long work that no person waits for, so others may overtake
+        // it. Such commands wait apart for a turn from the batcher, which the first one requests.
         if needs_turn {
             self.services.batcher.arm(self.me.clone(), Urgency::Bulk);
         }
@@ -241,6 +242,8 @@ impl Replica {
                     .all(|one| one.epoch == epoch || one.epoch == LeaderEpoch::ANY),
                 "a command is proposed only in the epoch for which it was accepted"
             );
+            // `true` also counts an entry in flight. The released runs have entered the queue only
+            // now, so the batcher has not counted them yet.
             self.services.batcher.dequeued(proposals.len(), true);
             self.services.batcher.queued(runs);
 

@@ -40,6 +40,7 @@ use crate::queue::Origin;
 use crate::subscribers::SETTLING;
 
 /// A device counts as offline if it was not reported as connected for this time, in milliseconds.
+/// Two intervals leave time for a report that is late.
 const ONLINE_MS_MAX: i64 = 2 * DEVICE_REPORT_INTERVAL.as_millis() as i64;
 /// Interval at which watchers read a device again whose node may only have lost a report, in
 /// milliseconds. The next report pushes nothing.
@@ -221,7 +222,8 @@ impl Replica {
             } else if self.subscribers.is_connected(id, *node) {
                 overdue_ms
             } else {
-                // The leader only waits for its node.
+                // The leader is new, and the device's node has not subscribed again. The leader
+                // waits `SETTLING` for that, so the answer may change by then.
                 now_ms + SETTLING.as_millis() as i64
             });
         }

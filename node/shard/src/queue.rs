@@ -134,7 +134,7 @@ pub struct Queue {
     leadership: LeadershipState,
     /// Whether the shard is prepared for a merge.
     merge_prepared: bool,
-    /// Whether proposals are paused.
+    /// Whether proposals are paused, so that a backup gets all shards at the same point in time.
     paused: bool,
     /// Number of waiting commands that are allowed during a merge.
     merge_steps: usize,
@@ -159,6 +159,8 @@ impl Queue {
     }
 
     /// Adds a proposal that the queue [admits](Self::admits).
+    /// The caller must hold the mutex from that check on. `waiting_max` only decides here whether
+    /// the queue is crowded.
     pub fn push_admitted(&mut self, proposal: Proposal, waiting_max: usize) {
         let is_crowded = self.len() >= DEFERRED_COMMANDS_MAX.min(waiting_max / 2).max(1);
         match proposal.urgency(self.buffer.has_open_runs()) {
@@ -287,6 +289,8 @@ impl Queue {
 
     /// Ends an epoch because a proposal of it was rejected. Returns all waiting proposals of the
     /// epoch. Does nothing if the epoch is no longer current.
+    /// A proposal with an unknown outcome ends the epoch, too: it may be lost, and later commands
+    /// must not overtake it.
     pub fn end_epoch(&mut self, epoch: LeaderEpoch) -> Vec<Proposal> {
         if self.leadership.epoch != epoch || !self.leadership.is_leader {
             return Vec::new();
@@ -418,6 +422,7 @@ impl Queue {
     }
 
     /// Updates the count after commands were removed.
+    /// A removal cannot raise the count, so the usual case without a merge needs no scan.
     fn recount_merge_steps(&mut self) {
         if self.merge_steps > 0 {
             let waiting = self.waiting.iter();

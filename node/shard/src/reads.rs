@@ -110,6 +110,7 @@ impl Replica {
         }
         // Once this shard is durably prepared for a merge, its neighbour may absorb it at any time,
         // without notifying this group.
+        // The neighbour may then have newer writes, so this state must answer no query.
         if self.persisted_merge().is_some() {
             return Err(if self.reader.is_merged() {
                 AttemptError::Moved
@@ -176,7 +177,7 @@ impl Replica {
             }
             Query::ReadCheck(check) => {
                 // Each state that has the position also has all messages through it, so it need
-                // not be the latest state.
+                // not be the latest state. `Ok(())` skips the confirmation of the leadership.
                 let answer = self.read_answer(&query, Ok(())).await?;
                 let has_position = matches!(
                     &answer.result,

@@ -25,7 +25,7 @@ impl Bucket {
 
     /// The bucket of a key's owner; `None` for the keys of a slot.
     pub fn of_key(key: &[u8]) -> Option<Self> {
-        // A key has two bytes of its slot, a hash of the id, and one byte for its kind. Some kinds
+        // A key begins with two bytes for its slot, and one byte for its kind. Some kinds
         // belong to the whole slot. This runs for each written key, so it uses a table.
         const IS_OF_SLOT: [bool; 256] = {
             let (mut table, mut at) = ([false; 256], 0);
@@ -81,6 +81,7 @@ impl RecentChanges {
 
     /// Whether a user or a conversation may have changed after a log index.
     pub(crate) fn may_have_changed(&self, id: &[u8], since: u64) -> bool {
+        // Nothing is known of changes before the table began, so each id counts as changed then.
         let is_covered = self.complete_after.is_some_and(|after| after <= since);
         let changed_at = self.changed_at.get(usize::from(Bucket::of(id).0));
         // An index beyond the log is from a history that was rewound. Only a recovery with data

@@ -92,6 +92,7 @@ impl LocalShards for Replicas {
         recipients.unwrap_or_default()
     }
 
+    /// Records that `user` has asked to stop the partial message `id`, which a bot is writing.
     fn add_stop(&self, shard: ShardId, conversation: &ConversationId, user: &UserId, id: &str) {
         if let Some(replica) = self.get(shard) {
             unless_bad_block(|| replica.add_stop(conversation, user, id));

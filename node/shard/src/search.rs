@@ -34,7 +34,8 @@ use carillon_search::{parse_query, text_of};
 const SNIPPET_CHARACTERS_MAX: usize = 160;
 /// Maximum number of blocks of hidden messages that a search reads in one conversation.
 const HIDDEN_BLOCKS_MAX: usize = 256;
-/// Number of hidden messages after which a search reads no more. Only the counts have the others.
+/// Number of hidden messages after which a search reads no more. The index then finds further
+/// hidden messages and includes them in its counts, but they are never returned as hits.
 const HIDDEN_MESSAGES_MAX: usize = 10_000;
 
 fn failed(error: impl std::fmt::Display) -> AttemptError {
@@ -113,7 +114,8 @@ impl Replica {
             SearchScope::Conversations(ids) => ids.iter().map(ConversationId::slot).collect(),
         };
         let is_searched = |slot: Slot| searched.contains(&slot);
-        // The index may have missed messages, may not have reached a slot, or may be reindexing.
+        // The index may have missed messages, or may not have reached a slot. Or old messages may
+        // still lack the word forms of a language, which is the *general part*.
         let has_gap = search.slots_with_gaps().into_iter().any(is_searched)
             || !search.has_indexed(&searched)
             || search.lacks_general_part(is_searched);
@@ -122,7 +124,8 @@ impl Replica {
             Arc::new(Searcher {
                 view: self.reader.clone(),
                 user,
-                // Only posts need this check. Other searches name the user's own conversations.
+                // Only posts need the check of the tenant. Other searches name the user's own
+                // conversations.
                 tenancy: posts.unwrap_or_default(),
                 hidden_count: AtomicUsize::new(0),
                 has_failed: AtomicBool::new(false),
@@ -180,6 +183,8 @@ impl Replica {
     }
 
     /// Checks with a majority that this replica leads, and that the shard has all slots of `scope`.
+    /// A shard that is durably prepared for a merge does not answer. Its neighbour may absorb it at
+    /// any time, without notifying this group.
     async fn confirm_ownership(&self, scope: &SearchScope) -> Result<(), AttemptError> {
         let confirmed = tokio::time::timeout(READ_INDEX_TIMEOUT, self.group.read_index()).await;
         if !matches!(confirmed, Ok(Ok(()))) || self.persisted_merge().is_some() {
@@ -275,6 +280,8 @@ impl Replica {
             _ => return Err(failed("the answer is of another kind")),
         };
         let found = hits.iter().zip(answer.messages);
+        // The answer is in the order of `refs`. A missing message is empty there, and has the seq
+        // 0.
         let found = found.filter(|(hit, message)| message.seq == hit.seq);
         Ok(Ok(found
             .map(|(hit, message)| ((hit.conversation.as_str(), hit.seq), message))

@@ -230,6 +230,8 @@ async fn send(
     let channel = sender.identity.dialer().connect(&address).await?;
     let mut client = peer_client(channel, &sender.identity);
 
+    // Both futures run together: one fills the channel, and the call drains it. The end of the
+    // reading drops the sender, which ends the stream.
     let reading = read_chunks(header, &paths, &sender.cluster, &sending, chunks);
     let installing = client.install_snapshot(ReceiverStream::new(receiver));
     let mut installing = std::pin::pin!(installing);
@@ -258,6 +260,7 @@ fn check_includes_merges(
 ) -> anyhow::Result<()> {
     let replica = replicas.get(shard).context("the replica was deleted")?;
     let group = replica.group();
+    // `applied` has the position of the snapshot's last entry, which must be of the current term.
     let term = group.leadership().borrow().term;
     let of = AppliedRecord::decode(applied.clone())?.position();
     anyhow::ensure!(
@@ -290,6 +293,7 @@ pub fn merge_state_from_proto(state: Option<ShardMergeState>) -> MergeState {
 fn write_files(content: &Content, directory: &Path) -> anyhow::Result<(Vec<SnapshotFile>, Bytes)> {
     match content {
         Content::Shard(snapshot) => {
+            // The callback could stop the writing early, which a transfer never does.
             let files = snapshot.write_files(directory, FILE_BYTES_TARGET, &mut |_| {
                 std::ops::ControlFlow::Continue(())
             })?;

@@ -20,7 +20,9 @@ use tokio::time::{Instant, sleep_until};
 /// Minimum number of chunks per second: with a low rate, chunks are smaller, so that the receiver
 /// does not time out.
 const CHUNKS_PER_SECOND_MIN: u64 = 4;
+/// Below 16 KiB a second, this limit wins over `CHUNKS_PER_SECOND_MIN`.
 const CHUNK_BYTES_MIN: u64 = 4 << 10;
+/// Bounds the memory of a chunk, and the burst that the invariant allows beyond the rate.
 const CHUNK_BYTES_MAX: u64 = 1 << 20;
 
 /// The snapshots that this node sends: their progress, and their common rate limit.
@@ -49,7 +51,8 @@ pub struct SnapshotSend {
 }
 
 impl SnapshotSends {
-    /// Registers a snapshot of `total` bytes.
+    /// Registers a snapshot of `total` bytes. Two transfers of one shard to one node would share an
+    /// entry. That would only falsify the progress, because the rate limit does not use it.
     pub fn begin(self: &Arc<Self>, shard: ShardId, to: NodeId, total: u64) -> SnapshotSend {
         let progress = Progress {
             sent: 0,

@@ -2,6 +2,8 @@
 //! The sender learns of these *stops* when it sends the next piece.
 //!
 //! The leader calls `on_piece` when it checks a piece, and `add` for a user's request.
+//! A stop ends nothing here. Any user who may read the conversation can add one, and the sender
+//! decides whose stop counts.
 //!
 //! Only a piece adds a message, and pieces need an API key. So users cannot fill the table.
 //!
@@ -32,7 +34,8 @@ pub(crate) struct Stops {
     pruned_at: Option<Instant>,
 }
 
-/// No conversation id contains the separator.
+/// `id` names the partial message within its conversation. No conversation id contains the
+/// separator, so different pairs give different keys.
 fn key(conversation: &ConversationId, id: &str) -> String {
     format!("{conversation}/{id}")
 }

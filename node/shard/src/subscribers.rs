@@ -33,6 +33,8 @@ use crate::fanout::batch::LiveRecipients;
 use crate::stops::Stops;
 
 /// Time for which a new leader waits for a node to resume its inboxes, or the next part of them.
+/// With a shorter one, the users of a slow node appear offline. With a longer one, those of a
+/// failed node appear online for longer.
 pub(crate) const SETTLING: Duration = Duration::from_secs(5);
 /// For this time after a subscription to an inbox, no delivery to it is delayed. The live message of a
 /// delivery in flight may have gone to an earlier stream of the user.
@@ -259,6 +261,7 @@ impl Subscribers {
         let subscribers = match topic {
             Topic::Inbox(_) => {
                 let listeners = change.map(|request| NodeListeners {
+                    // For an inbox, the count is that of the streams and waiting calls on the node.
                     single_since: (request.participant_count == 1).then(Instant::now),
                 });
                 return self.inboxes.lock().update(topic, node, listeners);
@@ -323,6 +326,8 @@ impl Subscribers {
     }
 
     /// Stops telling nodes how far this leader has pushed, until they resume again.
+    /// A node resumes with that position, and then reads only the topics that have changed since.
+    /// Without a current position it reads all of them again.
     pub fn end_positions(&self) {
         self.resumed.lock().clear();
     }

@@ -241,6 +241,7 @@ impl Timers {
         let credential = scheduled.credential;
 
         // The sender may have lost the right to send since the message was scheduled.
+        // `credential` describes the token or API key with which it was scheduled.
         let is_revoked = credential.is_revoked(sender.tokens_revoked_before)
             || !self.keys.trusts(credential, user, Some(conversation));
         let sent = match sender.account.check(now()) {
@@ -248,6 +249,8 @@ impl Timers {
             Ok(()) if is_revoked => Err(CommandError::CredentialRevoked),
             Ok(()) => {
                 // Files get their references before the message that uses them is stored.
+                // Gateways reject a content with more files than the limit, so `take` normally
+                // omits none.
                 let files = named_files(&scheduled.content).into_iter();
                 for (file, named) in files.take(CONTENT_FILES_MAX) {
                     let change = FileChange::Refer {
@@ -268,6 +271,8 @@ impl Timers {
                     // recipient's setting. With `None`, the router checks that setting.
                     can_message: (!scheduled.needs_consent).then_some(Who::Everyone),
                     expiry: scheduled.expiry,
+                    // With a time, the conversation would reject a retry that it may no longer
+                    // recognise.
                     first_attempt: None,
                 };
                 let rules = FirstMessageRules {
@@ -282,6 +287,7 @@ impl Timers {
             }
         };
 
+        // A rejection is a final result too: it is stored, and the message is not retried.
         let command = ChangeSchedule {
             user: user.clone(),
             id: id.clone(),

@@ -23,12 +23,14 @@ const READ_ERRORS_FILE_NAME: &str = "READ_ERRORS";
 /// With this many such tables, the disk counts as faulty: the first error of another table is
 /// damage, too. This also bounds the file.
 const READ_ERRORS_MAX: usize = 16;
-/// Errors of several threads within this time are one error.
+/// Errors of several threads within this time are one error. Otherwise one short failure would
+/// count as damage whenever two threads read the table.
 const SAME_ERROR_TIME: Duration = Duration::from_secs(5);
 /// How the text of the engine's error begins if data is damaged.
 pub(crate) const CORRUPTION: &str = "Corruption";
 /// The errors of a medium or a file system: EIO, ENODATA, EBADMSG and EUCLEAN. Others, such as too many
 /// open files, tell nothing of the data.
+/// RocksDB passes on only the text of `strerror`, so these are texts and no numbers.
 const MEDIUM_ERRORS: [&str; 4] = [
     "Input/output error",
     "No data available",
@@ -80,6 +82,7 @@ impl BadBlock {
     }
 
     /// Returns the text of an error of the engine, as a [`CORRUPTION`] if it repeats a read error.
+    /// It records no bad block: the caller does that for a text with this prefix.
     pub(crate) fn classify(&self, reason: String) -> String {
         let Some(table) = unreadable_table(&reason) else {
             return reason;

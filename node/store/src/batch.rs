@@ -312,6 +312,8 @@ impl ReadView for ShardBatch<'_> {
             return changed.value.into_iter().for_each(visit);
         }
 
+        // Writes do not update the cache: a pending change hides the cached value, and replaces it
+        // before it goes to the engine. So a rollback leaves the cache correct.
         // Records that are written once, such as messages, bypass the cache.
         if !keys::is_cached(key) {
             let value = self.source.get(self.shared, hash, key);

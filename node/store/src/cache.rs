@@ -20,7 +20,7 @@ use hashbrown::HashTable;
 use crate::cache_budget::CacheBudget;
 
 /// Memory of one record in addition to its key and value: its slot, its table entry and the two
-/// allocations.
+/// allocations. The 8 and 32 bytes are estimates for the entry and the allocations.
 const RECORD_OVERHEAD_BYTES: usize = size_of::<Record>() + 8 + 32;
 
 /// Statistics of a shard's record cache.
@@ -118,6 +118,7 @@ impl RecordCache {
         let lease = self
             .next_lease
             .filter(|_| self.position(hash, key).is_none())?;
+        // The numbers wrap. A reader would have to stall for 2^32 leases to meet its number again.
         self.next_lease = Some(Lease(lease.0.checked_add(1).unwrap_or(NonZeroU32::MIN)));
         // The lease is a placeholder record. A write replaces it and an eviction removes it, so
         // `fill` then finds no matching lease.
@@ -253,6 +254,8 @@ impl RecordCache {
             "the cache is within its memory limit"
         );
 
+        // Compacting only when most slots are free spreads its cost over the evictions that freed
+        // them.
         if self.free.len() > self.table.len() {
             self.compact();
         }

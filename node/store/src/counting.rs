@@ -63,6 +63,8 @@ impl<V: ReadView> ReadView for CountingView<'_, V> {
         });
     }
 
+    /// Whether the reads have cost as much as one page may. The wrapped view decides that: the
+    /// count here limits nothing.
     fn is_exhausted(&self) -> bool {
         self.view.is_exhausted()
     }

@@ -271,6 +271,7 @@ impl Engine {
     pub(crate) fn get_many<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) -> Vec<Option<Bytes>> {
         let state = self.db.cf_handle(rocksdb::DEFAULT_COLUMN_FAMILY_NAME);
         let state = state.expect("opened with the database");
+        // `false`: the keys may be unsorted.
         let results = may_block(|| self.db.batched_multi_get_cf(state, keys, false));
         self.metrics.gets.inc_by(results.len() as u64);
         let values = results.into_iter().map(|result| match result {
@@ -315,6 +316,7 @@ impl Engine {
     }
 
     /// Writes state. The changes are durable after the next flush.
+    /// The caller must call [`Engine::check`] first, so that a poisoned store writes nothing.
     pub(crate) fn write(
         &self,
         batch: WriteBatch,
@@ -402,11 +404,14 @@ impl Engine {
     }
 
     /// Adds the files to the state in one durable, atomic step. A later file overrides an earlier
-    /// one. The files are consumed.
+    /// one. The files are consumed. The caller must call [`Engine::check`] first.
     pub(crate) fn ingest(&self, files: Vec<PathBuf>) -> Result<(), StoreError> {
         let mut options = IngestExternalFileOptions::default();
         options.set_move_files(true);
+        // Snapshots that are already open must not see the new keys.
         options.set_snapshot_consistency(true);
+        // The files may overlap existing keys. RocksDB needs these two options to put them on top:
+        // it gives them a new sequence number, and first flushes an overlapping memtable.
         options.set_allow_global_seqno(true);
         options.set_allow_blocking_flush(true);
         self.db
@@ -464,12 +469,12 @@ impl Engine {
     }
 
     /// Rewrites each file with keys between these bounds. False if compactions are disabled.
+    /// A bound is a slot, the two bytes with which each key begins; `None` is an open end. An
+    /// erasure calls this to remove deleted data from the disk.
     #[expect(
         unsafe_code,
         reason = "the crate rocksdb cannot choose the disk of a manual compaction"
     )]
-    /// A bound is a slot, the two bytes with which each key begins; `None` is an open end. An
-    /// erasure calls this to remove deleted data from the disk.
     pub(crate) fn rewrite(&self, from: Option<[u8; 2]>, to: Option<[u8; 2]>) -> bool {
         if !self.compacts.load(Ordering::Relaxed) {
             return false;
@@ -498,6 +503,7 @@ impl Engine {
         true
     }
 
+    /// RocksDB's sequence number of the last write.
     pub(crate) fn sequence(&self) -> u64 {
         self.db.latest_sequence_number()
     }

@@ -137,6 +137,8 @@ impl StoreError {
     }
 
     /// Whether a file of the database is missing or has wrong bytes, so that no restart helps.
+    /// This covers only what the engine detects, so [`Self::Corrupt`] is fatal but no damage. It is
+    /// independent of [`Self::is_fatal`]: a [`Self::BadBlock`] is damage, but not fatal.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         // RocksDB's bindings derive the kind of an error from its text in the same way.

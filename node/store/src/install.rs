@@ -114,6 +114,7 @@ impl ShardStore {
         }
         self.ingest(staged, right)?;
         shared.set_slots(slots);
+        // The ingestion has bypassed the shard's caches, so they still have the replaced state.
         shared.lock().clear_caches();
         self.record = Some(record);
 
@@ -213,9 +214,11 @@ impl ShardStore {
             return Ok(false);
         }
         let (engine, slots) = (&self.shared.engine, self.slots_had(None));
+        // `None`: no snapshot, so it reads the present state. `false`: it does not fill the cache.
         let mut keys = engine.iterate(&slots.key_start(), &slots.key_end(), None, false);
         keys.seek_to_first();
         let status = keys.status();
+        // To *poison* the engine is to fail it permanently: the process must then stop.
         status.map_err(|error| engine.poison("a check for existing shard data", error))?;
         Ok(keys.item().is_none())
     }

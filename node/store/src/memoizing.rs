@@ -23,7 +23,8 @@ type ScanRange = (Vec<u8>, Vec<u8>, bool);
 type Entries = Rc<[(Vec<u8>, Vec<u8>)]>;
 
 /// A view that answers a repeated lookup or scan with its first result. So it does not see later
-/// commits, and must not outlive its query.
+/// commits, and must not outlive its query. It is no snapshot: unless the wrapped view is one, two
+/// different reads may see different commits.
 pub struct MemoizingView<'a, V> {
     view: &'a V,
     values: RefCell<HashMap<Vec<u8>, Option<Bytes>>>,
@@ -46,6 +47,7 @@ impl<'a, V: ReadView> MemoizingView<'a, V> {
     /// Reads keys before they are needed, which is faster than one by one.
     pub fn prefetch(&self, keys: impl IntoIterator<Item = Vec<u8>>) {
         let mut keys = Vec::from_iter(keys);
+        // The store reads ascending keys faster.
         keys.sort_unstable();
         let mut values = self.values.borrow_mut();
         values.reserve(keys.len());
@@ -57,6 +59,7 @@ impl<'a, V: ReadView> MemoizingView<'a, V> {
                 if !self.reserve(key.len() + value.as_ref().map_or(0, Bytes::len)) {
                     return;
                 }
+                // An earlier result stays, so that a key keeps the value that the query has seen.
                 values.entry(std::mem::take(key)).or_insert(value);
             }
         }

@@ -24,7 +24,8 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    /// Whether the shard has one of these slots. A merged shard has none.
+    /// Whether the shard has one of these slots. A shard that its neighbour has absorbed has none,
+    /// although it stays open until its replica stops.
     pub(crate) fn overlaps(&self, slots: SlotRange) -> bool {
         !self.shared.is_merged() && self.shared.slots().overlaps(slots)
     }
@@ -66,6 +67,7 @@ pub(crate) fn records(
 /// Returns the applied records that are in the engine.
 pub(crate) fn read_records(engine: &Engine) -> Result<BTreeMap<ShardId, ShardRecord>, StoreError> {
     let mut records = BTreeMap::new();
+    // `None` reads the current state instead of a snapshot, and `true` fills the block cache.
     let mut iterator = engine.iterate(&RESERVED_PREFIX, &APPLIED_END, None, true);
     may_block(|| iterator.seek_to_first());
     while let Some((key, value)) = iterator.item() {

@@ -2,6 +2,8 @@
 //!
 //! The *engine* is RocksDB, and the *state* is the data of all shards. A *batch* has the changes of
 //! some log entries of one shard. Each key begins with its *slot*, a hash of two bytes.
+//! A shard collects its *pending changes* in memory, and writes them to the engine together. `meta`
+//! is the column family of the node's own records, which no Raft log has.
 //!
 //! The Raft log is the write-ahead log of the state, so the state is written without one. The
 //! settings have one goal: a batch costs only its memtable inserts and never waits for the disk.
@@ -282,6 +284,7 @@ fn concatenate(_key: &[u8], start: Option<&[u8]>, appended: &MergeOperands) -> O
 fn with_tables(mut options: Options, cache: Option<&Cache>) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_size(BLOCK_BYTES);
+    // `false` selects full filters instead of one for each block. Only those can be partitioned.
     table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
     table.set_whole_key_filtering(true);
     // Partitions the filters. As a single block, the filter of a table with small records has

@@ -43,6 +43,8 @@ struct PendingChange {
 
 /// The committed changes of a shard that are not in the engine yet.
 #[derive(Default)]
+/// While a batch is open, it also has that batch's changes. Callers pass the hash of each key, and
+/// must always compute it in the same way.
 pub(crate) struct Overlay {
     /// The positions in `entries`, by the hash of their keys.
     table: HashTable<u32>,
@@ -131,6 +133,8 @@ impl Overlay {
         // value.
         for (at, pending, value_bytes) in savepoint.replaced.into_iter().rev() {
             let start = savepoint.values.len() - value_bytes;
+
+            // The buffer only grows until `clear`, so the old place of a moved value is still free.
             let value = &mut self.buffer[pending.value.at as usize..][..value_bytes];
             value.copy_from_slice(&savepoint.values[start..]);
             savepoint.values.truncate(start);
@@ -138,6 +142,7 @@ impl Overlay {
         }
         // Remove the keys that were added since. Their bytes stay in the buffer until `clear`.
         for pending in self.entries.split_off(savepoint.entries).iter().rev() {
+            // Newest first, so each of them is the last change of its chain when it is unlinked.
             let chain = chain(self.bytes(pending.key));
             self.chains[chain] = pending.previous;
         }

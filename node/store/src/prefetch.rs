@@ -22,6 +22,7 @@ const FETCHED_BYTES_MAX: usize = 4 << 20;
 /// The records that were fetched for the next batch of a shard. Unlike the caches, it evicts nothing.
 pub struct Prefetch {
     pub(crate) shared: Arc<Shared>,
+    /// The open shards of the store, which a dry run needs to build its batch.
     pub(crate) claims: Claims,
     /// The log position of the state that the records are from. The next batch ignores the prefetch
     /// if the shard's position differs.
@@ -50,7 +51,8 @@ impl Prefetch {
         self.fetched.lock().values.get(key).cloned()
     }
 
-    /// Reads a key from the shard's memory or else from the engine, and keeps it if it fits.
+    /// Reads a key from the shard's memory or else from the engine, and keeps it if it fits. No
+    /// lock is held during the engine's read, so two dry runs may fetch and count the same key.
     fn fetch(&self, hash: u64, key: &[u8]) -> Option<Bytes> {
         let shared = &self.shared;
         let cached = shared.get_locked(&mut shared.lock(), hash, key);

@@ -65,7 +65,9 @@ impl ReadView for ShardReader {
         {
             return known;
         }
-        // Unlike `get`, `get_many` fills the shard's cache, so the next call needs no read.
+        // Only inbox keys, whose values grow by appending, are asked for their last byte. The cache
+        // keeps that byte without the value. Unlike `get`, `get_many` fills the cache, so the next
+        // call needs no read.
         self.get_many(&[key]).pop()??.last().copied()
     }
 

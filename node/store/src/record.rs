@@ -5,7 +5,8 @@
 //!
 //! After a crash, the node replays the Raft log from this position. A shard owns a range of
 //! *slots*, and each state key begins with its slot, which is at most 4,096. So `FF FF` collides
-//! with no state key. The *meta group* is the Raft group with the shard map.
+//! with no state key. The *meta group* is the Raft group with the shard map. It has the slot after
+//! the 4,096 of the shards, which count from 0.
 
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode, Record};

@@ -53,6 +53,7 @@ fn with_iterator(
         return ControlFlow::Continue(());
     }
     may_block(|| {
+        // `true`: the blocks that the scan reads enter the block cache.
         let mut iterator = engine.iterate(range.from, range.to, snapshot, true);
         let started = Instant::now();
         if range.reverse {
@@ -65,6 +66,7 @@ fn with_iterator(
         let flow = scan(&mut iterator, &mut steps);
         engine.metrics.seeks.inc();
         engine.metrics.steps.inc_by(steps);
+        // After an error the iterator has no item, as at its end. Only the status tells them apart.
         if let Err(error) = iterator.status() {
             engine.fail_read("a scan", error);
         }
@@ -95,6 +97,7 @@ pub(crate) fn committed(
 
 /// Visits the committed keys of ascending ranges. A new iterator costs more than a seek, so all
 /// ranges share one. A range that it has already reached needs no seek.
+/// The ranges must not overlap, because the iterator never moves back.
 pub(crate) fn committed_ranges(
     engine: &Engine,
     snapshot: Option<&PinnedSnapshot>,
@@ -138,6 +141,7 @@ fn is_near_before(key: &[u8], later: &[u8]) -> bool {
 }
 
 /// The committed values of keys. One scan answers neighbours, and the other keys are looked up.
+/// The keys may repeat and have any order. The values have the same order.
 pub(crate) fn committed_values(engine: &Engine, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
     let (mut values, mut rest) = (Vec::with_capacity(keys.len()), Vec::new());
     for run in keys.chunk_by(|key, next| is_near_before(key, next)) {

@@ -64,7 +64,8 @@ impl ShardStore {
         self.shared.slots()
     }
 
-    /// The `applied` bytes of the last commit or installed snapshot. After [`crate::Store::open`],
+    /// The `applied` bytes, with the log position, of the last commit or installed snapshot.
+    /// After [`crate::Store::open`],
     /// the durable ones. `None` if the shard has never applied anything.
     #[must_use]
     pub fn applied(&self) -> Option<&Bytes> {
@@ -91,6 +92,7 @@ impl ShardStore {
 
     /// Starts a prefetch: other threads read the records of the next batch in advance. It holds
     /// values of the engine, so the pending commits are written there first.
+    /// If that write fails, the process ends. Only the next [`Self::begin`] uses the prefetch.
     pub fn prefetch(&mut self) -> Arc<Prefetch> {
         self.shared.write_pending_or_abort();
         let applied = self.applied().cloned();

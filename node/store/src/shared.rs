@@ -442,6 +442,8 @@ impl Shared {
             self.has_pending.store(false, Ordering::Release);
         } else if !pending.record.is_empty() {
             // The cache gets the changes now, because they no longer hide it once they are written.
+            // An append has only the end of its value. That suffices, because the cache keeps only
+            // the last byte of such a key.
             let cache = pending.cache.get_mut();
             for change in pending.overlay.changes() {
                 if keys::is_cached(change.key) || keys::is_appended(change.key) {

@@ -229,6 +229,7 @@ impl ShardSnapshot {
             &slots.key_start(),
             &slots.key_end(),
             self.reader.snapshot.as_deref(),
+            // `fill_cache`: a scan of the whole shard would evict the blocks that clients need.
             false,
         );
         iterator.seek_to_first();

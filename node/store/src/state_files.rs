@@ -45,7 +45,7 @@ pub struct StateFiles {
 
 impl StateFiles {
     /// Starts in `dir`, which is created if it does not exist. Each file has about `file_bytes_max`
-    /// bytes.
+    /// bytes. The files are numbered from 0, so two writers must not share a directory.
     ///
     /// # Errors
     /// [`StoreError::File`].

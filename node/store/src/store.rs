@@ -6,6 +6,7 @@
 //! then the Raft log must keep their entries.
 //!
 //! Invariant: no slot has two writers. An open shard *claims* its slots in [`Store::shard`].
+//! A failure of the engine *poisons* the store: all later operations that check for it fail.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -95,6 +96,8 @@ impl Store {
     /// the slots. [`StoreError::Corrupt`] if an applied record does not decode.
     pub fn shard(&self, id: ShardId, slots_if_new: SlotRange) -> Result<ShardStore, StoreError> {
         self.engine.check()?;
+        // The lock is held from the checks through the insertion, so two shards cannot both pass
+        // them.
         let mut claims = self.claims.lock();
         let record = self.record(id)?;
         let slots = record.as_ref().map_or(slots_if_new, ShardRecord::slots);
@@ -167,6 +170,7 @@ impl Store {
         // This also moves the commits in memory to the engine. It must precede the flush: positions
         // that are read afterwards could include commits that the flush has missed.
         let applied = self.applied()?;
+        // `hit` marks a point at which tests may stop the process.
         self.engine.hit("store.before_flush");
         self.engine.flush()?;
         self.engine.hit("store.after_flush");

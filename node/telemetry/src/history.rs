@@ -67,6 +67,7 @@ enum Kind {
 }
 
 /// The columns of a sample. Add rows only at the end: nodes of two releases exchange samples.
+/// For the same reason `BOUNDS_MICROS` must keep its length, or all later columns shift.
 const SERIES: [(&str, Kind); 21] = [
     ("ack", Kind::Latency(|of| of.ack_durations)),
     ("delivery", Kind::Latency(|of| of.delivery_durations)),
@@ -164,7 +165,8 @@ impl MetricHistory {
     }
 }
 
-/// Combines the samples of all nodes in the hour through `through_ms`.
+/// Combines the samples of all nodes in the hour through `through_ms`. Their times must be
+/// multiples of [`STEP_MS`], as from [`nearest_step_ms`]: a sample between two steps is ignored.
 pub fn series(samples: &[MetricSample], through_ms: i64) -> GetMetricHistoryResponse {
     let mut by_time: BTreeMap<i64, Vec<&[u64]>> = BTreeMap::new();
     for sample in samples {

@@ -109,7 +109,7 @@ impl NodeMetrics {
 }
 
 metrics! {
-    /// The results of the scrub.
+    /// The results of the scrub, a slow pass that reads the node's data to find damage.
     pub struct ScrubMetrics {
         finished: Gauge = ("scrub_finished_timestamp_seconds",
             "End of the last scrub of this process that found no damage; 0 before the first");
@@ -148,7 +148,8 @@ metrics! {
     }
 }
 
-/// The connection counters of one port.
+/// The connection counters of one port. Methods return the new total so that callers can log only
+/// some events, for example at each power of two.
 #[derive(Clone)]
 pub struct PortMetrics {
     connections_refused: Counter,

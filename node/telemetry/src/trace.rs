@@ -112,7 +112,8 @@ tokio::task_local! {
 pub struct CallSpan {
     /// The caller's trace.
     pub trace: TraceId,
-    /// Whether the caller records that trace.
+    /// Whether the caller records that trace. The gateway clears it beyond its limit of spans, and
+    /// exports the call only if it is set. The [`Tracer`] does not check it.
     pub is_sampled: bool,
     parent: SpanId,
     span: SpanId,

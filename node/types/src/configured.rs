@@ -13,13 +13,15 @@ use carillon_codec::{Decode, Encode};
 use crate::text::Text;
 
 /// The minimum time for which a client message id is remembered, in milliseconds. It is shorter in
-/// conversations that keep their entries for a shorter time.
+/// conversations that keep their entries for a shorter time. A retry within it stores no second
+/// message.
 pub const DEDUP_WINDOW_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
-/// The maximum time between the first and the last call of an audit record, in milliseconds: one day.
+/// The maximum of `audit.window`, in milliseconds: one day. One audit record stands for the similar
+/// calls within that time.
 pub const WINDOW_MS_MAX: i64 = 24 * 60 * 60 * 1_000;
 /// The maximum length of the names of an application and its SDK, in bytes.
 pub const CLIENT_BYTES_MAX: usize = 128;
-/// The maximum length of an app id, in bytes.
+/// The maximum length of an app id, in bytes: the bundle id or package name in a push target.
 pub const APP_ID_BYTES_MAX: usize = 255;
 /// The maximum number of locked fields of a user, and of the configuration.
 pub const LOCKED_FIELDS_MAX: usize = 100;
@@ -86,7 +88,7 @@ pub enum ConcurrentDevices {
     One = 2,
 }
 
-/// A part of a profile that the application backend can lock.
+/// A part of a profile that the application backend can lock, so that its user cannot change it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
 pub enum ProfileField {
     /// The name.

@@ -12,6 +12,8 @@
 //!
 //! A *slot* is one of 4,096 hash values of an id, and decides which shard stores its data. A
 //! *thread* has the replies to one message, its *root*, in another conversation, its *parent*.
+//! A thread is in the slot of its parent, posts in that of their author, and a support conversation
+//! in that of its team.
 
 use std::fmt;
 
@@ -31,7 +33,7 @@ pub const ID_BYTES_MAX: usize = 64;
 pub const CONVERSATION_ID_BYTES_MAX: usize =
     // The two single bytes are the commas in `thread:7,direct:a,b`.
     THREAD_PREFIX.len() + ROOT_DIGITS_MAX + 1 + DIRECT_PREFIX.len() + 2 * USER_ID_BYTES_MAX + 1;
-/// The maximum number of digits of the root in a thread's id.
+/// The maximum number of digits of the root in a thread's id. It bounds the length of the id.
 const ROOT_DIGITS_MAX: usize = 16;
 /// The maximum length of a conversation name, in bytes.
 pub const NAME_BYTES_MAX: usize = 256;
@@ -626,7 +628,7 @@ pub struct LogPosition {
     /// The term of the leader that wrote the entry.
     pub term: u64,
     /// The leader's replica id. It is part of the position because a term may have had several
-    /// leaders.
+    /// leaders: the nodes use the mode `leader_id_adv` of openraft, which orders them by id.
     pub leader: ReplicaId,
     /// The index of the entry; the first one is 0.
     pub index: u64,
@@ -674,7 +676,7 @@ impl MessageId {
     /// The largest counter value within one millisecond and shard.
     pub const COUNTER_MAX: u16 = (1 << Self::COUNTER_BITS) - 1;
     /// The largest shard id that fits into a message id. Only the low 12 bits of larger ones are
-    /// kept.
+    /// kept. The shard map limits the number of shards to this value.
     pub const SHARD_MAX: u32 = (1 << Self::SHARD_BITS) - 1;
     const COUNTER_BITS: u32 = 10;
     const SHARD_BITS: u32 = 12;

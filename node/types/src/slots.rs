@@ -39,6 +39,7 @@ impl Slot {
     /// `posts:a` in that of its author, and `thread:1,a` in that of its parent.
     #[inline]
     pub fn of(id: &[u8]) -> Slot {
+        // The thread prefix goes first, because the parent may be posts or a support conversation.
         let mut id = split_pair(id, THREAD_PREFIX).map_or(id, |(_, parent)| parent);
         // A user id may itself begin with `posts:`. The user `posts:a` and their posts
         // `posts:posts:a` must share a slot, so all such prefixes are removed.
@@ -93,6 +94,7 @@ impl SlotRange {
     }
 
     /// The smallest key after the range (exclusive end).
+    /// Keys have the slot in big-endian order. [`SLOTS`] fits into a `u16`, so the sum does too.
     pub fn key_end(self) -> [u8; 2] {
         (self.last.0 + 1).to_be_bytes()
     }

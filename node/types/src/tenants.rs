@@ -11,7 +11,8 @@ use carillon_codec::{Decode, Encode};
 
 use crate::ids::{ConversationId, UserId, parent_of};
 
-/// The maximum length of a tenant's name, in bytes. A UUID fits, and so does a generated group id.
+/// The maximum length of a tenant's name, in bytes. A UUID (36) fits. A generated group id adds the
+/// separator, a letter and 24 digits, which fills the 64 bytes of an id.
 pub const TENANT_BYTES_MAX: usize = 38;
 /// The punctuation that both user ids and group ids may contain. The Raft log stores the index (see
 /// [`Tenancy::bits`]), so the order must not change.
@@ -97,7 +98,8 @@ impl<'a> Tenant<'a> {
         self.0
     }
 
-    /// Whether a user id or a group id is of this tenant.
+    /// Whether a user id or a group id is of this tenant. The prefix ends at the first separator,
+    /// so no tenant's prefix begins with that of another.
     pub fn has(self, id: &str) -> bool {
         id.starts_with(self.0)
     }

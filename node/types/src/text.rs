@@ -23,6 +23,8 @@ pub enum ParseTextError {
 }
 
 /// A UTF-8 text of at most `BYTES_MAX` bytes. It may be empty.
+///
+/// Decoding checks the limit, too. So a lower limit makes stored texts unreadable.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode)]
 pub struct Text<const BYTES_MAX: usize>(Bytes);
 

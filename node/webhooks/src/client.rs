@@ -5,6 +5,8 @@
 //! The workers of events use [`WebhookClient::post`], which classifies the response. Reviews and
 //! notifications use `ask` and `post_body`, and tests and manual retries use `post_once`. No method
 //! retries: that is up to the caller.
+//!
+//! A *review* asks the backend for a decision, so it needs the body of the response.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -76,6 +78,7 @@ impl WebhookClient {
         ca_file: Option<&Path>,
         timeout: Duration,
     ) -> anyhow::Result<Self> {
+        // This only makes a bad file fail early. Each request reads the secret again.
         read_secret(secret_file)?;
         let address = shown_address(url);
         let url: Uri = url.parse().with_context(|| format!("the URL {url}"))?;

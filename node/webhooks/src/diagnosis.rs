@@ -16,7 +16,8 @@ const WORD_BYTES_MAX: usize = 24;
 /// Maximum number of characters in such a part other than lower-case letters, `-`, `_` and `.`.
 /// Words such as `v1` have few, and random secrets have more.
 const ODD_CHARACTERS_MAX: usize = 2;
-/// Requests that have failed for this time, without a success, are an outage.
+/// Requests that have failed for this time, without a success, are an outage. It counts from the
+/// first failure to the last, so a single failure is none.
 const OUTAGE_MIN: Duration = Duration::from_secs(5);
 /// An outage ends if no request has failed for this time. It exceeds the pause between two retries.
 const QUIET_MAX: Duration = Duration::from_secs(60);
@@ -87,7 +88,8 @@ struct Streak {
     last_at: Instant,
     /// Why the last one has failed.
     cause: String,
-    /// The id of the first event of the last one.
+    /// The id of the first event of the last one. It stands for that request: a success with this
+    /// event ends the outage.
     event_id: String,
     /// The backend has answered other requests since the outage began.
     is_partial: bool,

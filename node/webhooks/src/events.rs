@@ -108,6 +108,8 @@ pub fn set_generation(event: &mut v1::WebhookEvent, generation: &str) {
 /// Parses the id of a stored event. Returns it with its history generation, which may be empty.
 pub fn parse_id(id: &str) -> Option<(EventId, &str)> {
     // An id without a generation parses as a whole. Otherwise its last part is the generation.
+    // No part has a `/`, so an id has exactly three parts before the generation. Even a numeric
+    // generation cannot be taken for the seq.
     if let Some(event) = EventId::parse(id) {
         return Some((event, ""));
     }

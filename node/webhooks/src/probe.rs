@@ -29,6 +29,7 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The result of a probe.
 #[derive(Default)]
 struct Probe {
+    /// Its value of [`Prober::begun`]. 0 means that no probe has ended, which counts as working.
     number: u64,
     failure: Option<RequestFailure>,
 }
@@ -43,7 +44,7 @@ pub(crate) struct Prober {
 
 impl Prober {
     /// Starts the task. `client` must serve no other requests, because they could break its
-    /// connections. `is_failing` is 1 while probes fail.
+    /// connections. `limit` is the timeout of a probe. `is_failing` is 1 while probes fail.
     pub fn start(
         client: WebhookClient,
         limit: Duration,
@@ -75,6 +76,7 @@ impl Prober {
     pub async fn check(&self) -> Option<RequestFailure> {
         let begun = self.begun.load(Ordering::Acquire);
         let mut last = self.last.subscribe();
+        // If a probe is running, `Notify` keeps this request, so another probe follows it.
         self.wanted.notify_one();
         // A success counts only if its probe began after this call. An earlier one may precede the
         // outage.

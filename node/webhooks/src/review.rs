@@ -31,7 +31,8 @@ use carillon_config::{FailurePolicy, ReviewKind, WebhooksConfig};
 
 /// Maximum number of concurrent reviews of a node. Each uses a connection; further ones wait.
 const IN_FLIGHT_MAX: usize = 1_024;
-/// The same for one sender.
+/// The same for one sender. It is small, so that one sender can neither take the node's permits nor
+/// overload the backend and so cause an outage.
 const SENDER_IN_FLIGHT_MAX: usize = 2;
 /// Number of new senders after which the idle ones are removed.
 const IDLE_SENDERS_MAX: usize = 1_024;
@@ -69,6 +70,7 @@ struct Senders {
 
 struct Sender {
     permits: Arc<Semaphore>,
+    /// Opens after several failed reviews in a row, and then pauses this sender's reviews.
     breaker: Mutex<Breaker>,
     /// Until then, only the backend accepts their messages. A verdict ends this earlier.
     held_until: Mutex<Option<Instant>>,
@@ -114,6 +116,7 @@ impl Review {
             client: client()?,
             limit: review.timeout,
             failure_policy: review.failure_policy,
+            // A second client, so that probes do not share connections with the reviews.
             prober: Prober::start(client()?, review.timeout, metrics.paused.clone())?,
             metrics,
         });
@@ -134,6 +137,8 @@ impl Review {
     pub async fn ask(&self, message: &v1::ReviewRequest) -> ReviewOutcome {
         let shared = self.shared.clone();
         let sender = self.senders.lock().get(&message.sender_id);
+
+        // A probe has failed already. Each request would only delay its sender until the timeout.
         if shared.is_unreachable() {
             return shared.by_policy(&sender);
         }

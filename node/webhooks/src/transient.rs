@@ -1,5 +1,6 @@
 //! Events that are useful only now: read positions, presence changes, reactions and pins. The node
-//! where they occur sends them once. They are lost if the node fails.
+//! where they occur sends them, with a few retries. It does not store them, so they are lost if
+//! the node fails.
 //!
 //! The events of all users share requests. After a failed or slow request, each of its users has a
 //! queue of their own for a while, so that the user who has caused it delays only their own events.
@@ -31,7 +32,8 @@ const BACKOFF: Backoff = Backoff::from_millis(250, 4_000);
 const TRIES_MAX: u32 = 6;
 /// Maximum number of users with a queue of their own. Each holds up to [`EVENTS_MAX`] events.
 const OWN_QUEUES_MAX: usize = 1_024;
-/// How long a user keeps their own queue after a failed or slow request.
+/// How long a user keeps their own queue after a failed or slow request. A request is slow if it
+/// takes at least half of its timeout.
 const OWN_QUEUE_TIME: Duration = Duration::from_secs(60);
 
 metrics! {
@@ -84,7 +86,9 @@ impl TransientEvents {
         })
     }
 
-    /// Sends a user's new read position. `generation` is the cluster's history generation.
+    /// Sends a user's new read position. `generation` is the cluster's history generation: a text
+    /// that changes when a restore rewinds the data. It becomes part of the event's id, because
+    /// positions then repeat, and backends drop events with a known id.
     pub fn read(&self, read: v1::ReadPosition, generation: &str) {
         if self.reads {
             let (user, conversation, seq) = (&read.user_id, &read.conversation_id, read.read_seq);

@@ -75,6 +75,7 @@ pub(crate) async fn request(
         kind,
         why: format!("{error:#}"),
     };
+    // The client needs an id for each request. A review has no stored event that could supply one.
     let id = format!("{:032x}", rand::random::<u128>());
     let answer = client.ask(&id, body).await;
     let (status, answer) = answer.map_err(|error| {
@@ -86,6 +87,7 @@ pub(crate) async fn request(
         }
     })?;
     let kind = match outcome_of(status) {
+        // This is only about the HTTP status. The body may still reject the message.
         PostOutcome::Accepted => {
             let answer = answer.context("the response body is too long or incomplete");
             let outcome = answer.and_then(|answer| verdict(&answer));
@@ -111,6 +113,7 @@ fn verdict(answer: &Bytes) -> anyhow::Result<ReviewOutcome> {
     let verdict = DynamicMessage::deserialize(VERDICT.clone(), &mut json);
     let verdict = verdict.context("the response is not a valid ReviewResponse")?;
     let verdict: v1::ReviewResponse = verdict.transcode_to()?;
+    // A response with both a reason and a content rejects the message.
     Ok(match (verdict.rejection_reason, verdict.content) {
         (rejected, _) if !rejected.is_empty() => ReviewOutcome::Rejected(rejected),
         (_, Some(content)) => ReviewOutcome::Changed(content),

@@ -37,7 +37,7 @@ const BAD_BLOCK_RECHECK_MS: i64 = 30_000;
 pub struct ShardJobs {
     /// The state machine locks this, so it is never held during a read.
     state: Mutex<State>,
-    /// The claimed jobs. Only [`ShardJobs::claim`] locks this.
+    /// The claimed jobs. Only [`ShardJobs::claim`] locks this, and always before `state`.
     claimed: Mutex<HashSet<Job>>,
     wake: Arc<Notify>,
 }
@@ -140,6 +140,9 @@ impl ShardJobs {
             if rest == 0 {
                 break;
             }
+            // Held during the read. All priorities share the set, because a claimed job may change
+            // its priority. Their workers must not remove an ended claim while this scan can still
+            // see its key.
             let mut claimed = self.claimed.lock();
             let Some(start @ Wakeup { slot, .. }) =
                 self.take_slot(priority, slots(), now, &mut claimed)

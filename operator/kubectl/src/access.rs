@@ -51,6 +51,8 @@ impl AdminConnection {
         let seen = connection.cluster(name).await?;
         let credentials = match (&given.certificate, &given.ca) {
             (Some(_), Some(_)) => given.credentials()?,
+            // The CA of the Secret is no default here: with `--certificate`, the Secret is not
+            // read.
             (Some(_), None) => {
                 return Err(advised(
                     "--certificate requires --ca",

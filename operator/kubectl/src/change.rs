@@ -274,6 +274,7 @@ pub(super) async fn demote(
     } else {
         (Role::Standby, format!("demoting {name}"))
     };
+    // These are the roles of a source. On a standby, `--cancel` would request a promotion.
     let expected = [Primary, Demoting, Demoted, Replaced, Resuming];
     let spec = role_patch(&connection.cluster(name).await?, &expected, role)?;
     change(connection, name, spec, &what, &arguments.wait, output).await
@@ -341,7 +342,8 @@ async fn change(
     output: Output,
 ) -> anyhow::Result<ExitCode> {
     let changed = patch(connection, name, spec.clone()).await?;
-    // A hibernated cluster is Ready with any spec, so a wait would prove nothing.
+    // A hibernated cluster is Ready with any spec, so a wait would prove nothing. The exception is
+    // the patch that hibernates it, which does take effect now.
     if changed.spec.hibernated && spec.get("hibernated").is_none() {
         let what = format!("the spec has changed, but {what} begins only when the cluster wakes");
         if wait.is_wanted() {
@@ -379,6 +381,7 @@ async fn change(
 /// Returns the path of a field of `patch` whose value differs between `before` and `after`.
 fn changed_field(patch: &Value, before: &Value, after: &Value) -> Option<String> {
     let Some(fields) = patch.as_object() else {
+        // The empty path means this value itself. The callers prepend the names above it.
         return (before != after).then(String::new);
     };
     fields.iter().find_map(|(name, patch)| {

@@ -192,11 +192,13 @@ async fn forward_for_client(
              create` printed; Kubernetes stores only its digest",
         ));
     }
+    // `trusting` prefers the file of `--ca`, so the cluster's CA is read only without that option.
     let ca_certificate = match &given.ca {
         Some(_) => None,
         None => Some(ca_certificate(connection, name).await?),
     };
     let credentials = given.trusting(ca_certificate)?;
+    // The local port 0 means any free one.
     let forward = Forward::open(connection, name, CLIENT_PORT, 0).await?;
     let found = Cluster::found(forward.endpoint(), credentials);
     Ok((forward, found))

@@ -63,9 +63,11 @@ pub(super) async fn run(
     let name = &arguments.name;
     require_console(connection, name).await?;
     let forward = Forward::open(connection, name, CONSOLE_PORT, arguments.local_port).await?;
+    // A script gets one link, and neither a browser nor a prompt.
     let is_interactive = output == Output::Table && io::stdin().is_terminal();
     let sign_in = async || {
         // Only the member that has created a link accepts it.
+        // So each link is requested from the member that the port reaches now.
         let member = forward.member().await?;
         let reached = AdminConnection::open_at(connection, name, Some(&member), given).await?;
         let admin = arguments.actor.client(&reached.cluster)?;

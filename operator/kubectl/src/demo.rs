@@ -2,6 +2,9 @@
 //!
 //! The cluster keeps TLS and authentication. This command does what an application's backend and
 //! its proxy do: it serves the page, signs tokens, and passes all other requests to the members.
+//!
+//! A *member* is a Pod of the cluster. The command signs a token for any user without a login, so
+//! it listens only on the loopback address.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -76,6 +79,7 @@ pub(super) async fn run(connection: &Connection, name: &str, output: Output) -> 
     })?;
     let ca = ca_certificate(connection, name).await?;
 
+    // This forward only creates the conversations. The local port 0 means any free one.
     let grpc = Forward::open(connection, name, CLIENT_PORT, 0).await?;
     let api_of = |user: &str| {
         let credentials = Credentials::default().ca(&ca).token(signer.token(user)?);

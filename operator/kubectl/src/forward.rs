@@ -5,9 +5,9 @@
 //! This one chooses a Pod for each connection, so it survives a rolling restart.
 //!
 //! A task owns the listener and one task for each connection. All of them end when the [`Forward`]
-//! is dropped. Each connection goes to one Pod and closes with it; the next connection goes to
-//! another one. There are at most [`CONNECTIONS_MAX`] connections. Further ones wait to be
-//! accepted.
+//! is dropped. Each connection goes to one Pod and closes with it. The next connection prefers the
+//! same Pod while that works. There are at most [`CONNECTIONS_MAX`] connections. Further ones wait
+//! to be accepted.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};

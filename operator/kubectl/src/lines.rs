@@ -93,6 +93,9 @@ impl Splitter {
                 text: text.into_owned(),
             },
         };
+
+        // Only the time tells a repeated line. So an unread line with exactly the time `known` is
+        // omitted, too.
         self.at = line.at;
         self.known
             .is_none_or(|known| line.at > known)

@@ -189,6 +189,7 @@ async fn show(
     }
 
     // Show the other logs if one of them cannot be read.
+    // Only the last failure is reported. `shown` counts the logs that were read to their end.
     let (mut failed, mut shown) = (None, 0);
     while let Some(ended) = tasks.join_next().await {
         match ended? {
@@ -215,7 +216,8 @@ async fn show(
     }
 }
 
-/// One run of a container: its Pod, and the number of restarts.
+/// One run of a container: the UID of its Pod, and the number of restarts. A recreated Pod has the
+/// same name, but another UID.
 type Run = (String, i32);
 
 /// Returns the current run of a container, if it has started.
@@ -309,6 +311,8 @@ async fn follow_run(
     loop {
         let mut parameters = parameters(from);
         parameters.follow = true;
+        // Kubernetes resumes a log only at a whole second, so the splitter omits the repeated
+        // lines.
         let mut splitter = match from {
             Begin::After(last) => Splitter::after(last),
             Begin::Start | Begin::Ago(_) => Splitter::default(),

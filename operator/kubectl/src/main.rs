@@ -175,6 +175,8 @@ async fn run(
     let has_namespace = namespace.is_some();
     let connection = Connection::open(context, namespace).await?;
 
+    // Three pairs of commands share a function. Its `bool` is the state to reach: hibernated,
+    // paused or cordoned.
     match command {
         KubernetesCommand::Status(arguments) => {
             screen::show(&connection, &arguments.name, output).await?;

@@ -8,6 +8,9 @@
 //! The operator drains and restarts members by its own plan, and ends other drains within half a
 //! minute. So this program starts a drain only while the operator is paused. The operator keeps a
 //! cordon until it restarts the member.
+//!
+//! In each command, `reached` is the connection to the admin API, and `reached.seen` is the
+//! ImCluster as Kubernetes has it.
 
 use std::process::ExitCode;
 
@@ -124,6 +127,7 @@ pub(super) async fn cordon(
         NodeState::Active
     };
     let client = arguments.actor.client(&reached.cluster)?;
+    // With `force`, the cluster would accept that shards become unavailable.
     let force = false;
     let done = membership::set(&client, &selector, state, force, output).await;
     done.map_err(|error| reached.explained(error))?;

@@ -55,6 +55,7 @@ fn impossible(name: &str, reason: &str) -> anyhow::Error {
 }
 
 /// Runs `carillon kubernetes plan`. With `has_namespace`, the command line names one.
+/// `given` has the command line's options for reaching the admin API.
 pub(super) async fn run(
     mut connection: Connection,
     has_namespace: bool,
@@ -366,6 +367,7 @@ impl ChangePlan {
 fn risks(cluster: &ImCluster, members: &Preview, current_factor: u32) -> Vec<String> {
     let (spec, mut risks) = (&cluster.spec, Vec::new());
     let factor = spec.replication_factor;
+    // The CRD allows only odd factors, so a majority survives the loss of `factor / 2` members.
     if factor < current_factor {
         risks.push(format!(
             "the replication factor would fall from {current_factor} to {factor}; a shard would \

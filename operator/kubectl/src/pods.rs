@@ -18,6 +18,7 @@ pub(super) const MEMBER_LABEL: &str = "carillon.dev/member";
 /// Name of the node's container.
 pub(super) const CONTAINER: &str = "node";
 /// Ports for clients, for the admin API, for browsers and for the console.
+/// They must equal those in `operator/src/build.rs`, with which the operator creates the Pods.
 pub(super) const CLIENT_PORT: u16 = 7400;
 pub(super) const ADMIN_PORT: u16 = 7700;
 pub(super) const WEB_PORT: u16 = 7800;

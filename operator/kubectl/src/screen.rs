@@ -201,6 +201,7 @@ fn health(cluster: &ImCluster, status: &ImClusterStatus, paint: Paint) -> String
             .iter()
             .find(|condition| condition.type_ == kind)
     };
+    // `is_ready` holds only for the current spec, so the check of the generation can come later.
     if is_ready(cluster) && cluster.spec.hibernated {
         return paint.good("hibernated; `kubectl carillon wake` starts it");
     }
@@ -286,6 +287,8 @@ fn state(state: MemberState) -> &'static str {
 
 /// Returns the problems that the nodes report, each with what to do and its runbook.
 fn problems(status: &ImClusterStatus, now_s: i64, paint: Paint) -> Vec<String> {
+    // The time is unset without problems. While the same problems last, the operator keeps their
+    // texts for a while, so the heading shows their age.
     let Some(time) = &status.problems_time else {
         return Vec::new();
     };
@@ -330,6 +333,7 @@ fn foot(cluster: &ImCluster, events: &[Event], now_s: i64, paint: Paint) -> Vec<
         ));
     }
 
+    // The events come oldest first.
     let last = events.len().saturating_sub(EVENTS_SHOWN);
     for (number, event) in events[last..].iter().enumerate() {
         if number == 0 {

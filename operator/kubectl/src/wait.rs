@@ -79,6 +79,8 @@ pub(super) async fn run(
 
 /// Waits until the cluster is Ready for its current spec. Fails if it is Stalled, or if `check`
 /// fails for one of its versions.
+/// A command that has changed the spec uses `check` to notice that another client has changed it
+/// again. A timeout is no error, and returns `NOT_DONE`.
 pub(super) async fn until_ready(
     connection: &Connection,
     name: &str,

@@ -145,6 +145,7 @@ pub fn recreate_missing(
         // Of the members that leave, only these two kinds can start from their volumes. A released
         // claim counts: a lost node may return between the release and the end of its Pod, and get
         // replicas.
+        // `Surplus` is a member that a scale-in or a move removes.
         let has_volume = matches!(
             member.disposition,
             MemberDisposition::Surplus | MemberDisposition::Released
@@ -159,6 +160,8 @@ pub fn recreate_missing(
                     None,
                 );
             }
+            // `Start` matters only on an empty volume. The cluster exists, so even a bootstrap
+            // member must then join it.
             create_missing_parts(desired, member, Start::Join, plan);
         }
     }
@@ -194,7 +197,8 @@ pub fn add_members(
 ) {
     let missing = (desired.nodes as usize).saturating_sub(members.staying().count());
 
-    // Only a limited number of lost members is replaced at a time.
+    // Only a limited number of lost members is replaced at a time. With an `at_once` of 0 only an
+    // administrator marks nodes as lost. These still need successors, so the limit is at least 1.
     let lost = members
         .leaving()
         .filter(|member| member.disposition == MemberDisposition::Lost)
@@ -225,6 +229,8 @@ pub fn add_members(
         );
     }
 
+    // A member *moves* if its storage class, node pool or zone must change. A new member, its
+    // *successor*, takes its place.
     let moves = members.leaving().any(|member| member.move_reason.is_some());
     let kind = match lost {
         0 if moves => OperationKind::Moving,

@@ -53,6 +53,7 @@ pub fn plan(
     members: &Members<'_>,
     plan: &mut Plan,
 ) {
+    // A canary is *managed* if the operator has set it.
     let managed = cluster.canary.as_ref().filter(|canary| canary.is_managed);
     // A canary without clients is a failed one. After the spec is corrected, its Pod is outdated,
     // but still runs for a while. Clients must stay away until it restarts.
@@ -71,6 +72,7 @@ pub fn plan(
     }
 }
 
+/// Whether too many of its clients' requests fail, or its container has restarted.
 fn has_failed(member: &Member<'_>) -> bool {
     member.node.is_some_and(fails_its_clients) || member.pod.is_some_and(|pod| pod.restarts > 0)
 }
@@ -82,7 +84,11 @@ fn canary_step(
     members: &Members<'_>,
 ) -> Option<Step> {
     let clients = desired.update_strategy.canary_clients.as_ref()?;
+
+    // `soak_s` is `None` during a rollback.
     let soak_s = desired.soak_s()?;
+
+    // A member is *staying* unless it is being removed.
     let running = members.staying().filter(|member| member.pod.is_some());
     let (outdated, changed): (Vec<&Member<'_>>, Vec<&Member<'_>>) =
         running.partition(|member| member.outdated(desired));

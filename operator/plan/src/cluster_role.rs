@@ -27,6 +27,7 @@ pub fn was_standby(desired: &DesiredState, observed: &ObservedState) -> bool {
         Ok(ClusterRole::Standby { .. } | ClusterRole::Promoting) => true,
         // A promoted standby keeps the flag until the spec names another role.
         Ok(_) => expects_standby(desired) && desired.role == Role::Standby,
+        // The cluster is unreachable, so the stored value stays.
         Err(_) => expects_standby(desired),
     }
 }
@@ -37,7 +38,8 @@ fn expects_standby(desired: &DesiredState) -> bool {
     desired.was_standby.unwrap_or(desired.role == Role::Standby)
 }
 
-/// Returns why no new cluster is created with this role. It may remain from an earlier cluster.
+/// Returns why no new cluster is created with this role. The spec's role may be left over from an
+/// earlier cluster. `restores` says whether the first members start from a backup.
 pub fn creation_blocker(desired: &DesiredState) -> Option<&'static str> {
     match (desired.role, desired.restores) {
         (Role::Standby, false) => Some(
@@ -78,7 +80,8 @@ pub fn plan(desired: &DesiredState, role: &ClusterRole, plan: &mut Plan) {
         plan.step(Step::ChangeRole(change));
     }
 
-    // Report the progress, or why the cluster cannot get the role.
+    // Report the progress, or why the cluster cannot get the role. These reports concern the whole
+    // cluster, so they pass `None` as the member.
     let step = match role {
         ClusterRole::Standby {
             loaded_percent: Some(percent),

@@ -96,7 +96,8 @@ impl Placement {
     }
 }
 
-/// The numbers of Kubernetes nodes and of zones that may run members.
+/// The numbers of Kubernetes nodes and of zones that may run members. Both count only up to the
+/// replication factor.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Places {
     pub hosts: usize,
@@ -114,7 +115,8 @@ pub enum Preflight {
 }
 
 impl DesiredState {
-    /// The number of replicas that need a member. The cluster's own factor may still be higher.
+    /// The number of replicas that need a member. After the spec has lowered the factor, the
+    /// cluster's own factor counts until the cluster has the new one.
     pub(crate) fn replicas_needed(&self, observed: &ObservedState) -> u32 {
         let cluster = observed.cluster.as_ref();
         let current = cluster.map_or(0, |cluster| cluster.settings.replication_factor);

@@ -11,6 +11,9 @@
 //! replicas to others. The *release* is an annotation of the claim. It precedes the removal of the
 //! node, so that no restarted operator reuses a volume whose node the cluster no longer knows. A
 //! member with a `move_reason` is replaced by a new one, its *successor*.
+//!
+//! A *drain* here is the work of a decommission. The state `Draining` is different: that node only
+//! prepares for a restart, and keeps its replicas.
 
 use crate::desired::DesiredState;
 use crate::members::{Member, MemberDisposition, Members};
@@ -43,6 +46,7 @@ pub fn plan(
         // members take its replicas.
         let may_drain = active >= needed || makes_room == Some(&member.name);
         match member.node {
+            // The arms go from the last step to the first.
             None => delete_objects(member, observed, plan),
             Some(node) if is_removable(node) && !node.up => {
                 remove_node(member, node, observed, plan)
@@ -102,6 +106,7 @@ fn makes_room<'a>(
         (replicas, member.name.index())
     })?;
 
+    // Its replicas need enough other members. Leaving ones count, because they still run.
     let others = members
         .all
         .iter()
@@ -176,6 +181,7 @@ fn move_data_away(
             plan.step(Step::SetNodeState {
                 node: node.id,
                 member: name.cloned(),
+                // `force` makes the cluster ignore the consequences for its shards.
                 state: NodeState::Lost,
                 force: true,
             });
@@ -298,7 +304,7 @@ fn delete_pod(member: &Member<'_>, plan: &mut Plan) {
 /// Deletes the Pod of a member without data; by force if its Kubernetes node is unreachable.
 fn end_pod(member: &Member<'_>, pod: &Pod, observed: &ObservedState, plan: &mut Plan) {
     let host = pod.host.as_ref().and_then(|name| observed.hosts.get(name));
-    // `bootstrap::clear_ended` deletes Pods whose Kubernetes node no longer exists.
+    // `bootstrap::clear_ended` forces the deletion if the host is deleted or marked out of service.
     if host.is_some_and(|host| !host.ready && !host.out_of_service) {
         plan.step(Step::DeletePod {
             member: member.name.clone(),

@@ -87,6 +87,10 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
     report_preflight(desired, observed, &mut plan);
 
     let members = Members::of(desired, observed);
+
+    // These three apply in every phase below, also during a restore. `seal` tells the first members
+    // that the cluster exists, so that they create no second one on emptied volumes. The others
+    // delete ended Pods, and second volumes whose data volume is gone.
     bootstrap::seal(observed, &mut plan);
     bootstrap::clear_ended(observed, &mut plan);
     volumes::clear_stale(observed, &mut plan);
@@ -160,6 +164,7 @@ fn plan_existing_cluster(
         && !observed.awaits_restore
         && !matches!(mismatch, Some(Mismatch::Origin(_)))
     {
+        // The role is primary or standby. A standby is a read-only copy of another cluster.
         cluster_role::plan(desired, &cluster.role, plan);
     }
 
@@ -179,11 +184,16 @@ fn plan_existing_cluster(
             if cluster.meta_leader.is_none() {
                 data_loss::report(desired, observed, members, plan);
             }
+
+            // Records on each claim the node whose data it has.
             volumes::mark(desired, members, cluster, plan);
             settings::plan(desired, observed, cluster, members, plan);
             // The canary must be set before `rolling_update` returns its member to service.
+            // It is the first node with a change, and only chosen clients connect to it.
             canary::plan(desired, observed, cluster, members, plan);
             nodes::remove_stale_nodes(members, cluster, plan);
+
+            // Deletes Pods that still wait for a better place although their move has ended.
             moves::clear_unplaced(members, plan);
             leaving::plan(desired, observed, members, plan);
             rolling_update::replace_broken(desired, members, observed, plan);

@@ -114,6 +114,8 @@ impl Member<'_> {
     /// The member's Pod does not match the spec.
     pub fn outdated(&self, desired: &DesiredState) -> bool {
         self.pod.is_some_and(|pod| {
+            // A *tolerated* revision comes from an earlier operator, and matches the spec, too. Its
+            // Pod stays while its container runs.
             let is_tolerated = pod.started && desired.tolerated.contains(&pod.revision);
             pod.revision != desired.revision && !is_tolerated
         })
@@ -322,6 +324,7 @@ fn is_shared<T: Eq>(places: &[T], place: Option<&T>) -> bool {
 
 /// Whether the next move starts now. Moves run one at a time, and only in a healthy cluster: no
 /// member is being added or removed, and all of them serve.
+/// The *preflight* must also have shown that a Pod of the spec can start.
 fn starts_move(desired: &DesiredState, all: &[Member<'_>]) -> bool {
     let is_in_service = |member: &Member<'_>| {
         let state = member.node_state();
@@ -336,8 +339,9 @@ fn starts_move(desired: &DesiredState, all: &[Member<'_>]) -> bool {
 }
 
 /// Marks surplus members for removal, first those that must move. A removal in progress continues,
-/// unless the candidates have changed. Otherwise the rest stays spread over zones and Kubernetes
-/// nodes: a member that only restarts must not leave its zone empty.
+/// unless the *candidates* have changed: the members that the spec wants removed first. Otherwise
+/// the rest stays spread over zones and Kubernetes nodes: a member that only restarts must not
+/// leave its zone empty.
 fn choose_surplus(desired: &DesiredState, observed: &ObservedState, all: &mut [Member<'_>]) {
     let staying = all.iter().filter(|member| member.stays()).count();
     let has_moves = all.iter().any(|member| member.move_reason.is_some());

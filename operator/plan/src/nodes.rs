@@ -19,6 +19,8 @@ pub fn remove_stale_nodes(members: &Members<'_>, cluster: &ClusterObservation, p
         // A node at another address does not belong to this ImCluster, so the operator leaves it
         // alone.
         let Some(name) = &node.member else { continue };
+        // Several nodes may have had a member's address. The member's own is a reachable one, or
+        // else the newest. A node that answers still has its data, so it is never stale.
         if members.has_node(node.id) || node.up {
             continue;
         }
@@ -95,6 +97,7 @@ pub fn report_stuck_pods(members: &Members<'_>, plan: &mut Plan) {
 }
 
 /// Reports members that stay and are not ready yet.
+/// A member *stays* unless it is being removed. Each one gets only the first reason that applies.
 pub fn report_unready(
     desired: &DesiredState,
     observed: &ObservedState,

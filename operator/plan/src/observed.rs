@@ -6,6 +6,10 @@
 //! A *member* is a Pod with its volumes, and its *node* is the Carillon process in that Pod. A
 //! *claim* is a PersistentVolumeClaim. The *meta group* is the Raft group with the node registry
 //! and the settings. A *bootstrap* member is one of those that create the cluster.
+//!
+//! A *canary* is the first node with a change; only chosen clients connect to it. In *hibernation*,
+//! the members have volumes and no Pods. A *standby* is a read-only cluster that replays the log
+//! archive of its *source*, and can take over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -102,7 +106,7 @@ pub struct Inactive {
 pub struct InactiveClaim {
     pub name: String,
     pub uid: Uid,
-    /// Its set has never served.
+    /// Its set is of a restore that has never served, so it has no data of its own.
     pub is_abandoned: bool,
 }
 
@@ -164,7 +168,8 @@ pub struct Pod {
     pub is_sealed: bool,
     /// The Pod is not ready, and its node has exited because its volume is empty.
     pub lacks_data: bool,
-    /// The Pod was created for a repair of the spread, and may not use the places of other members.
+    /// The Pod was created to spread the members better. It may not share a Kubernetes node or a
+    /// zone with them, whichever was the reason for its move.
     pub needs_new_place: bool,
     /// The Pod has ended permanently, for example by an eviction, and will not run again.
     pub ended: bool,

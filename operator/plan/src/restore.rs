@@ -1,9 +1,9 @@
 //! A restore in place replaces all data of a running cluster with a backup (decision 0068). The restored
-//! cluster gets a new set of volumes. All other sets are *inactive*. The steps are:
+//! cluster gets a new set of volumes. All other sets are *inactive*.
 //!
 //! A *member* is a Pod with its volumes. Members keep their names in each set, so only one set can
 //! run. The *preflight* is a Pod that checks the spec, and here verifies the backup. A claim's
-//! *mark* is an annotation with its cluster's ID.
+//! *mark* is an annotation with its cluster's ID. The steps are:
 //!
 //! backup verified → new volumes created → old Pods deleted → new Pods restore the backup → the new
 //! cluster serves reads, and its claims are marked → it is promoted → it is healthy → old volumes deleted
@@ -23,7 +23,8 @@ use crate::{bootstrap, nodes, volumes};
 
 const STOPPING: &str = "stopping the members that run on other volumes";
 
-/// Begins the restore after its preflight.
+/// Begins the restore after its preflight. The step creates the data volume of member 0 in the new
+/// set, which makes that set the active one.
 pub fn begin(desired: &DesiredState, plan: &mut Plan) {
     plan.operation(OperationKind::Restoring, None, "creating new volumes", None);
     plan.step(Step::BeginRestore {
@@ -45,6 +46,7 @@ pub fn stop_inactive(
     }
     plan.operation(OperationKind::Restoring, None, STOPPING, None);
     plan.blocker(BlockerKind::Terminating, None, STOPPING);
+    // `replacing` is set from the beginning of the restore until its claims are marked.
     if observed.replacing.is_some() {
         // The old members keep running until the spec of the restore has passed its check.
         if desired.preflight != Preflight::Passed {
@@ -84,7 +86,7 @@ pub fn run(
         trouble.reason = format!("{}. {way_back}", trouble.reason);
     }
 
-    // The Pods of any other spec could create an empty cluster.
+    // The Pods of a spec that has not passed the preflight could create an empty cluster.
     if desired.preflight == Preflight::Passed {
         bootstrap::bootstrap_members(desired, observed, members, plan);
         // Replace Pods that cannot continue the restore: those of an earlier spec, and those that

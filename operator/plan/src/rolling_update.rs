@@ -11,7 +11,8 @@
 //!
 //! Invariants:
 //! * The operator deletes a Pod with a running process only if every other member with replicas is
-//!   ready, reachable and caught up.
+//!   ready, reachable and caught up. [`replace_broken`] has the two exceptions: a node that is
+//!   neither ready nor reachable, and one that has stopped at a log entry.
 //! * A Pod whose process does not run is replaced at once: it cannot be drained, and has no
 //!   clients.
 //! * Only the member whose turn it is may be drained.
@@ -160,6 +161,8 @@ pub fn plan(
     }
 
     // A drained member gets no replicas, so a rising replication factor comes first.
+    // `replicas_needed` is the higher of the spec's factor and the cluster's, and `replicas_min` is
+    // what the shards have.
     let awaits_replicas = desired.replicas_needed(observed) > 1
         && cluster.placement.replicas_min < RESTART_REPLICAS_MIN;
     let is_held_back = desired.update_strategy.paused || awaits_replicas;
@@ -274,6 +277,7 @@ fn advance(
         return;
     };
 
+    // The spec asks for a second, *warm* volume. The new Pod could not start without its claim.
     if member.awaits_warm(desired) {
         plan.blocker(BlockerKind::DisruptionNotAllowed, name, NO_WARM);
         return;
@@ -311,7 +315,8 @@ fn advance(
         plan.blocker(kind, name, reason);
         return;
     }
-    // With one replica per shard, a restart always interrupts the service.
+    // The violations are what the cluster says a drain would break. With one replica per shard, a
+    // restart always interrupts the service, so the drain is forced despite them.
     let has_one_replica = desired.replicas_needed(observed) == 1;
     if !node.restart_violations.is_empty() && !has_one_replica {
         plan.blocker(
@@ -387,6 +392,7 @@ pub fn soaking(
     observed: &ObservedState,
     members: &Members<'_>,
 ) -> Option<(BlockerKind, String)> {
+    // The spec contradicts the cluster's data, so no further member may get it.
     if let Some(reason) = contradiction(desired, observed, members) {
         return Some((BlockerKind::DataMismatch, reason));
     }
@@ -419,6 +425,7 @@ pub fn soaking(
         soaked = soaked.max(Some((pod.restarts == 0, ready_s)));
     }
 
+    // A rollback returns to a spec that has run before, so it has no canary and no soak time.
     let soak_s = desired.soak_s()?;
     match soaked? {
         (false, _) => Some((

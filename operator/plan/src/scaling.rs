@@ -78,6 +78,7 @@ impl Scaling {
                     // The window has ended. Scale in to its peak; the rest waits for another one.
                     enter(peak, Waiting { peak: requested })
                 } else {
+                    // The number has just fallen after flapping, so a further scale-in waits, too.
                     enter(peak, Flapping)
                 }
             }
@@ -90,6 +91,7 @@ impl Scaling {
             (state, Ordering::Equal) if is_recent => keep(state),
             // The number is not flapping, or no longer, so the scale-in begins at once.
             (_, Ordering::Less) => enter(requested, ScaledIn),
+            // No scale-in is recent, and the number has risen or stayed.
             _ => Scaling::steady(requested),
         }
     }

@@ -97,6 +97,8 @@ impl Capacity {
         cluster: &ClusterObservation,
     ) -> (ClusterSettings, Option<Obstacle>) {
         let current = &cluster.settings;
+        // These three name no member or zone, so a mistake in the placement need not hold them
+        // back.
         let mut next = ClusterSettings {
             lost_after_s: desired.replacement.after_s,
             lost_nodes_max: desired.replacement.at_once,
@@ -207,6 +209,8 @@ pub fn plan(
 ) {
     let capacity = Capacity::of(desired, observed, members);
     let (next, obstacle) = capacity.settings(desired, cluster);
+    // Each `None` below says that no single member is concerned. The last one of `operation` says
+    // that there is no percentage.
     if let Some((kind, reason)) = obstacle {
         plan.blocker(kind, None, reason);
     }

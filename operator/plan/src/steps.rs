@@ -44,10 +44,11 @@ pub enum Step {
         uid: Uid,
         node: NodeId,
         cluster: String,
-        /// Whether the member uses a second volume.
+        /// Whether the member has a warm volume: a second, cheaper one for rarely read data.
         warm: bool,
     },
-    /// Marks the claim so that its member cannot stay.
+    /// Marks the claim as released before its node is removed from the cluster. Later plans see the
+    /// mark, and know that this member must leave.
     ReleaseVolume {
         member: MemberName,
         uid: Uid,
@@ -67,6 +68,7 @@ pub enum Step {
         member: MemberName,
         uid: Uid,
         cluster: String,
+        /// The ID of the cluster that the restored one replaces.
         replaces: String,
     },
     /// Deletes a claim of another set of volumes than that of the members.
@@ -79,6 +81,7 @@ pub enum Step {
         start: Start,
     },
     /// Gives the Pod of a bootstrap member the ID of its cluster, for each later start of its node.
+    /// Without the ID, a node that restarts with an empty volume could create a second cluster.
     SealPod {
         member: MemberName,
         uid: Uid,

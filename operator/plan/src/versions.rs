@@ -73,6 +73,8 @@ pub fn unsupported_reason(
         .iter()
         .filter_map(|version| Release::parse(version))
         .min()?;
+
+    // A downgrade skips nothing here. Only the cluster version above limits it.
     let skips = target_release.major > oldest.major
         || (target_release.major == oldest.major && target_release.minor > oldest.minor + 1);
     let next_major = target_release.major == oldest.major + 1 && target_release.minor == 0;

@@ -66,6 +66,9 @@ pub fn select(
     // So a current set comes first, then one without a cluster mark, and a replaced or foreign one
     // last. `false` is less than `true`.
     let current = candidates.min_by_key(|(_, marks)| (!is_current(marks), marks.cluster.is_some()));
+
+    // `current` is only the best candidate. Its mark overrides the status only if it passes
+    // `is_current`.
     let marked = current.filter(|(_, marks)| is_current(marks));
     let marked = marked.and_then(|(_, marks)| marks.cluster.as_deref());
     let mut selection = Selection {
@@ -75,6 +78,8 @@ pub fn select(
     };
 
     // The spec's restore applies only to the cluster that it names. It has begun once its set has a claim.
+    // Once the restored cluster has served, `marked` is its new ID, so the same spec restores
+    // nothing again.
     if let Some((_, set)) = restore.filter(|(id, _)| Some(*id) == marked.or(known)) {
         if sets.get(set).is_some_and(|marks| marks.has_claim) {
             selection.active = set.clone();

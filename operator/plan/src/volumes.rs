@@ -25,6 +25,7 @@ const FILE_SYSTEM_BYTES: u64 = 64 << 20;
 /// Deletes second volumes whose data volume no longer exists: their data is unusable without it.
 pub fn clear_stale(observed: &ObservedState, plan: &mut Plan) {
     for (member, warm) in &observed.warm {
+        // A running container may still use the volume.
         let runs = observed.pods.get(member).is_some_and(|pod| pod.started);
         if !observed.claims.contains_key(member) && !runs && !warm.terminating {
             plan.step(Step::DeleteVolume {
@@ -129,6 +130,7 @@ impl VolumeGrowth<'_> {
             return;
         };
 
+        // `wanted.bytes_max` is the spec's limit for automatic expansion; `None` turns that off.
         // The most that this spec can have requested.
         let grown = self
             .wanted
@@ -200,6 +202,7 @@ pub fn mark(
             continue;
         };
         // An older Pod may still run without the second volume that it will get.
+        // Once set, `warm` stays: it records that part of the member's data is on that volume.
         let warm = claim.warm || member.warm.is_some() && !member.outdated(desired);
         let is_new = claim.node.is_none_or(|marked| marked < node.id) || claim.warm != warm;
         if node.up && !claim.terminating && is_new {

@@ -53,6 +53,7 @@ pub fn plan<'a>(
 ) -> SchedulePlan<'a> {
     let (spec, before) = (&resource.spec, resource.status.clone().unwrap_or_default());
     // Backups of another cluster or in another store are from an earlier spec, and stay.
+    // A backup with `spec.purge` is being deleted already.
     let is_current = |backup: &&ImBackup| {
         !backup.spec.purge
             && (&backup.spec.cluster, &backup.spec.store) == (&spec.cluster, &spec.store)
@@ -213,6 +214,7 @@ fn backup(resource: &ImBackupSchedule, due: Timestamp) -> ImBackup {
         verify: resource.spec.verify,
         purge: false,
     };
+    // A schedule has at most one time in a minute, so the name needs no seconds.
     let name = format!("{}-{}", resource.name_any(), due.strftime("%Y%m%d-%H%M"));
     let mut backup = ImBackup::new(&name, spec);
     backup

@@ -7,6 +7,9 @@
 //!
 //! `last_progress_time` is the clock of that hour. It is set from the first attempt on.
 //! `point_in_time` is set exactly while the backup can be restored.
+//!
+//! A *stall* is a time without progress. `spec.purge` cancels a backup and deletes its files, so
+//! such a backup is never ready. `status.backup` is `CLUSTER_ID/NAME`, its place in the store.
 
 use std::collections::BTreeMap;
 
@@ -147,6 +150,7 @@ pub fn running(backup: &ImBackup, progress: BackupProgress, now: Timestamp) -> I
         .as_deref()
         .and_then(quantity::bytes)
         .unwrap_or_default();
+    // The stored size is rounded up, so a repeated attempt cannot exceed it with the same bytes.
     if progress.percent > status.percent || progress.bytes > bytes {
         status.percent = status.percent.max(progress.percent);
         status.size = Some(size(bytes.max(progress.bytes)));
@@ -239,6 +243,7 @@ fn awaits_verification(status: &ImBackupStatus, stored: &Backup) -> bool {
 }
 
 /// The status of a backup that has succeeded, given the complete backups in its store now.
+/// The keys of `in_store` have the form of `status.backup`.
 pub fn refreshed(
     backup: &ImBackup,
     in_store: &BTreeMap<String, Backup>,

@@ -1,4 +1,4 @@
-//! The labels and annotations that `spec.storage` gives to claims.
+//! The labels and annotations that `spec.storage` gives to claims (PersistentVolumeClaims).
 //!
 //! Provisioners and backup tools set keys on the same claims. Without a list, a key that the spec
 //! has dropped would look like one of theirs.

@@ -40,8 +40,8 @@ const STOP_PARTS: u32 = 3;
 /// Maximum of that share in seconds.
 const STOP_S_MAX: u32 = 30;
 
-/// Maximum time for a node to stop, in seconds. The time to move its clients to other nodes is
-/// extra.
+/// Maximum time for a node to stop, in seconds. The *drain*, which moves its clients to other
+/// nodes, comes before and takes extra time.
 pub fn stop_s(spec: &ImClusterSpec) -> u32 {
     let grace_s = spec.pod_template.termination_grace_period_seconds;
     (grace_s / STOP_PARTS).min(STOP_S_MAX)

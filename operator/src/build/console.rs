@@ -48,6 +48,7 @@ pub(super) fn section(console: &Console) -> Value {
 }
 
 fn role(mapping: &ConsoleRoleMapping) -> Value {
+    // The variant's name becomes the node's name of the role, so a rename changes the setting.
     let name = format!("{:?}", mapping.role).to_lowercase();
     json!({"role": name, "values": mapping.values})
 }

@@ -91,8 +91,8 @@ pub const SHARD: Kind = Kind {
 /// Kinds whose API may not be installed.
 pub const OPTIONAL: [Kind; 4] = [POD_MONITOR, HTTP_ROUTE, GRPC_ROUTE, BACKEND_TLS_POLICY];
 
-/// The kinds of shared objects that the operator watches for external changes: all that are not
-/// [`OPTIONAL`]. Pods, claims and Carillon's own resources have caches with their own watches.
+/// The kinds that the operator watches for external changes. It leaves out the [`OPTIONAL`] ones.
+/// It also leaves out Pods, claims and Carillon's own resources, which have their own watches.
 pub const WATCHED: [Kind; 7] = [
     SERVICE,
     CONFIG_MAP,

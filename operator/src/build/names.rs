@@ -8,10 +8,11 @@
 use carillon_operator_plan::volume_sets::VolumeSet;
 use carillon_operator_plan::{MemberName, Volume};
 
-/// Maximum length of the cluster's own name in bytes.
+/// Maximum length of the cluster's own name in bytes. A node rejects a longer `cluster_name`.
 const CLUSTER_NAME_BYTES_MAX: usize = 64;
 const RESTORE_INFIX: &str = "-restore-";
 
+/// Name of a member's PersistentVolumeClaim in the first set.
 pub fn claim(member: &MemberName, volume: Volume) -> String {
     match volume {
         Volume::Data => format!("data-{member}"),
@@ -20,6 +21,7 @@ pub fn claim(member: &MemberName, volume: Volume) -> String {
 }
 
 /// The end of the names of the claims in a set.
+/// The first set has an empty hash, and no suffix.
 pub fn set_suffix(set: &VolumeSet) -> String {
     match set.0.as_str() {
         "" => String::new(),
@@ -80,6 +82,7 @@ pub fn ca(cluster: &str) -> String {
     format!("{cluster}-ca")
 }
 
+/// Name of the Secret with the VAPID key, which signs the requests of Web Push.
 pub fn vapid(cluster: &str) -> String {
     format!("{cluster}-vapid")
 }
@@ -118,7 +121,7 @@ pub fn cluster(namespace: &str, name: &str) -> String {
     if whole.len() <= CLUSTER_NAME_BYTES_MAX {
         whole
     } else {
-        // The name of an ImCluster is short enough to fit beside a hash.
+        // The CRD limits the name of an ImCluster to 40 bytes, so it fits beside a hash.
         format!("{}.{name}", super::hash(namespace.as_bytes()))
     }
 }

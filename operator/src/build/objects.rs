@@ -159,6 +159,7 @@ fn client_service_spec(context: &Context<'_>) -> Value {
 }
 
 /// The Service of all ready members, for joining nodes and for admin clients.
+/// It is headless, so its name resolves to the address of each of them.
 fn admin_service(context: &Context<'_>) -> Object {
     let name = names::admin_service(context.name);
     let spec = json!({
@@ -211,6 +212,7 @@ fn port(name: &str, number: u16) -> Value {
 
 /// The ConfigMap with the nodes' configuration.
 /// It is immutable and named by its hash, so a container that restarts gets no new settings.
+/// It has two files: one for a Pod that creates the cluster, and one for Pods that join it.
 pub fn config(context: &Context<'_>, files: &NodeFiles) -> Object {
     let name = names::config(context.name, &files.hash());
     let metadata = context.metadata(&name);

@@ -40,7 +40,8 @@ const USER: u32 = 10_001;
 /// Failed startup probes, two seconds apart, until Kubernetes restarts the container. Replaying a
 /// long log takes time.
 const STARTUP_FAILURES_MAX: u32 = 900;
-/// Seconds until Kubernetes evicts a Pod from an unreachable Kubernetes node.
+/// Seconds until Kubernetes evicts a Pod from an unreachable Kubernetes node. A shorter time
+/// replaces the Pod sooner, but also evicts it during brief network failures.
 const TOLERATION_S: u32 = 30;
 /// The request for each resource that has neither a request nor a limit in the spec.
 const DEFAULT_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "256Mi")];
@@ -48,6 +49,7 @@ const DEFAULT_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "256Mi"
 /// Hash of all settings whose change needs a restart. Two Pods of one revision differ only in their
 /// member, and in how they start with an empty volume.
 pub fn revision(context: &Context<'_>, files: &NodeFiles) -> Revision {
+    // A fixed member and `Start::Join` give all Pods of one spec the same hash.
     let placeholder = MemberName::new(context.name, 0);
     // The bootstrap file does not count: its own settings matter only for the creation of the cluster.
     let files = NodeFiles {
@@ -110,6 +112,7 @@ fn effective_spec(context: &Context<'_>) -> String {
 
 /// Makes a Pod mount the claims of this set. That is no part of its revision.
 pub fn mount_set(set: &VolumeSet, pod: &mut Object) {
+    // The empty name stands for the first volumes of an ImCluster. Their claims have no suffix.
     if set.0.is_empty() {
         return;
     }
@@ -463,6 +466,7 @@ fn container(context: &Context<'_>, member: &MemberName, start: &Start) -> Value
     // This grace period lacks the time to move client streams away. The preStop hook adds that time as
     // the streams leave. A node that fails its probes hangs, and moves no stream.
     let grace_s = spec.pod_template.termination_grace_period_seconds;
+    // `stop_s` is the share of `grace_s` that remains for the shutdown after the drain.
     let drain_s = grace_s - stop_s(spec);
 
     let get = |path: &str| json!({"path": path, "port": "http"});

@@ -26,9 +26,11 @@ pub fn disruption_budget(context: &Context<'_>, members: usize) -> Option<Object
     // An absolute number instead of maxUnavailable, which Kubernetes supports only for Pods with a
     // known controller.
     let budget = json!({
+        // Members that the spec wants but that do not exist yet count as unavailable.
         "minAvailable": members.max(spec.nodes as usize).saturating_sub(1),
         "selector": {"matchLabels": context.selector()},
         // A member without a quorum is not ready, but it may have the last replica of a shard.
+        // So an unready Pod may be evicted only while the ready ones meet the budget.
         "unhealthyPodEvictionPolicy": "IfHealthyBudget",
     });
     Some(Object::new(
@@ -74,6 +76,8 @@ pub fn network_policy(context: &Context<'_>) -> Option<Object> {
     ))
 }
 
+/// Tells the Prometheus Operator to scrape the members. The spec's labels let a Prometheus select
+/// this monitor, and `podTargetLabels` adds the cluster and the member to each metric.
 pub fn pod_monitor(context: &Context<'_>) -> Option<Object> {
     let monitoring = &context.cluster.spec.monitoring;
     if !monitoring.enabled {

@@ -83,6 +83,7 @@ pub fn vapid_secret(context: &Context<'_>, key: &str) -> Object {
 /// The volume with all files of [`section`], if it names any.
 pub(super) fn volume(context: &Context<'_>) -> Option<Value> {
     let push = context.cluster.spec.push.as_ref()?;
+    // This Secret exists only if the spec has `web` without a key. It is mounted only in that case.
     let generated = SecretKey {
         name: names::vapid(context.name),
         key: VAPID_FILE.to_owned(),

@@ -11,6 +11,8 @@ use super::kinds::{BACKEND_TLS_POLICY, CONFIG_MAP, GRPC_ROUTE, HTTP_ROUTE, INGRE
 use super::{CLIENT_PORT, Context, WEB_PORT, names};
 
 /// What proxies need: HTTPS to the nodes, time for a call that waits, and the largest request.
+/// The values are twice the nodes' own limits: 60 s for a call, and 1 MiB for a request. The class
+/// of the Ingress may be unknown, so it gets the annotations of both ingress-nginx and HAProxy.
 const INGRESS_ANNOTATIONS: [(&str, &str); 5] = [
     ("nginx.ingress.kubernetes.io/backend-protocol", "HTTPS"),
     ("nginx.ingress.kubernetes.io/proxy-read-timeout", "120"),
@@ -67,7 +69,8 @@ fn backend_tls(context: &Context<'_>, name: &str, port: &str, ca: Option<&str>) 
             "caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": name}],
         },
     }});
-    // A Gateway must not read the CA's Secret, which has its key.
+    // A Gateway must not read the CA's Secret, which has its key. So a ConfigMap has a copy of
+    // the certificates.
     let ca = ca.map(|ca| object(context, CONFIG_MAP, name, json!({"data": {"ca.crt": ca}})));
     let policy = object(context, BACKEND_TLS_POLICY, name, policy);
     ca.into_iter().chain([policy]).collect()

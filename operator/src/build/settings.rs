@@ -13,7 +13,8 @@ pub struct NewSetting {
     pub name: &'static str,
     /// The first release that has it.
     pub since: Release,
-    /// The field of the spec that asks for it; `None` if the operator always sets it.
+    /// The field of the spec that asks for it; `None` if the operator always sets it. The user
+    /// cannot remove such a setting, so it is dropped without advice.
     pub field: Option<&'static str>,
 }
 
@@ -37,8 +38,7 @@ pub const NEW_SETTINGS: &[NewSetting] = &[
 ];
 
 /// Removes the settings that a release does not have. If the spec asks for one, returns what the
-/// user must do.
-/// With several, it names only the last. An unreadable version keeps all settings.
+/// user must do. With several, it names only the last. An unreadable version keeps all settings.
 pub fn remove_newer(
     settings: &mut Map<String, Value>,
     version: &str,

@@ -160,6 +160,8 @@ fn stores(spec: &ImClusterSpec) -> [Store<'_>; 4] {
 /// `used` has specs that have run. A store is new if its URL or any setting of its access differs.
 pub fn only_new(spec: &ImClusterSpec, used: &[ImClusterSpec]) -> Option<ImClusterSpec> {
     let wanted = stores(spec);
+
+    // The indexes follow the order of `stores`. Each flag says whether that store is new.
     let [media, cold, archive, ledger] = [0, 1, 2, 3].map(|index: usize| {
         wanted[index].is_some() && used.iter().all(|spec| stores(spec)[index] != wanted[index])
     });

@@ -215,6 +215,7 @@ impl Admin for GrpcAdmin {
         // For a node that is not being drained, the same call says what a drain would break.
         let mut drains = BTreeMap::new();
         for node in &nodes {
+            // `restarts` has the members for which the caller considers a restart.
             let due = report::member(addresses, node).is_some_and(|name| restarts.contains(&name));
             let target_state = match node.state() {
                 proto::NodeState::Draining | proto::NodeState::Decommissioning => node.state(),
@@ -274,6 +275,7 @@ impl Admin for GrpcAdmin {
             users: clients.users.clone(),
             app_versions: clients.app_versions.clone(),
             percent: clients.percent,
+            // Marks the canary as the operator's own. The operator clears no other.
             managed: true,
             // Only responses use it. `duration_s` sets the expiry.
             expires_at_ms: 0,
@@ -303,6 +305,7 @@ impl Admin for GrpcAdmin {
                     twin!(promotion, Promotion => proto::PromotionMode { Switchover, Failover });
                 let asked = proto::PromoteRequest {
                     mode: mode.into(),
+                    // True would end a promoted cluster's attempts to stop its old source.
                     source_deleted: false,
                 };
                 self.call(asked).await.map(drop)

@@ -68,9 +68,11 @@ fn shard_health(answers: &Answers) -> ShardHealth {
 
     for shard in &answers.shards {
         let lacking = lacking(shard);
+        // Under-replicated: a replica is unreachable or lags, or the shard has too few.
         let short = !lacking.is_empty()
             || shard.replicas.len() < answers.cluster.replication_factor as usize;
         behind.extend(lacking);
+        // A leader counts only if a majority has recently answered it, and it commits its entries.
         let led = shard.available;
         leaderless += u32::from(!led);
         // The status does not count the meta group, which has the ID 0.

@@ -31,6 +31,8 @@ fn own_manager<'a>(
 }
 
 /// The request that gives a cluster with the `current` settings the `next` ones.
+/// It names all that the operator manages. The cluster removes a managed rule that it omits, and
+/// resets such a setting to its default, except `shards_min`.
 pub fn request(
     addresses: &MemberAddresses<'_>,
     current: &proto::ClusterSettings,
@@ -94,6 +96,7 @@ pub fn parse(addresses: &MemberAddresses<'_>, all: &proto::ClusterSettings) -> C
         Some((rule.name.clone(), parsed))
     });
     ClusterSettings {
+        // `request` always sends these four. The others are optional in the spec.
         lost_after_s: all.lost_after_s,
         lost_nodes_max: all.lost_nodes_max,
         finalize_upgrade_after_s: all.finalize_upgrade_after_s,
@@ -156,8 +159,8 @@ fn required_work(
         ));
     }
 
-    // With rules or leader zones, all moves count: the cluster does not say which ones only improve the
-    // balance.
+    // With rules or leader zones, all moves count: the cluster does not say which ones only improve
+    // the balance.
     let has_preferences =
         !managed.rules.is_empty() || !managed.shards.preferred_leader_zones.is_empty();
     let shards_min = managed.shards.shards_min;

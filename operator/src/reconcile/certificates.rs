@@ -65,9 +65,9 @@ impl<C: Connect> Reconciler<C> {
                 let mut answers = self
                     .check_members(context, &secrets, &ca_secret, &made.operator, check)
                     .await?;
-                // A member in `lacking` gets its next certificate only after the switch, so it
-                // cannot learn the new CA before. Do not wait for it: otherwise the rotation would
-                // never complete.
+                // A member is in `lacking` if it has no certificate while the key of the issuing CA
+                // is lost. It gets one only after the switch, so it cannot learn the new CA before.
+                // Do not wait for it: otherwise the rotation would never complete.
                 answers.retain(|name, _| !made.lacking.contains(name));
                 next = rotation::decide(&kept, &ca_secret.wanted, now_s(), Some(&answers));
             }

@@ -1,5 +1,5 @@
 //! Keeps an ImCluster and other objects apart: finds names that are taken, and sets the owners
-//! of Pods, claims and retained Secrets.
+//! of Pods, volume claims and retained Secrets.
 //!
 //! An object is *foreign* if it has a name that the ImCluster needs, and was not created for it. A
 //! Pod that mounted such a claim or Secret would use another party's data. So the reconciler checks
@@ -86,6 +86,8 @@ impl<C: Connect> Reconciler<C> {
     }
 
     /// Returns the first foreign object among those of a cluster that belong to no member.
+    /// `applied` has the objects that the reconciler is about to apply. It asks only for a new
+    /// cluster, so that a conflict leaves no objects behind.
     pub(super) async fn cluster_conflict(
         &self,
         context: &Context<'_>,

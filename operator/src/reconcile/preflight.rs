@@ -3,7 +3,8 @@
 //! A *member* is a Pod with its volumes, and a *revision* is a hash of a Pod's settings. A
 //! *tolerated* revision differs from the desired one only because the operator has changed; its
 //! Pods keep running. The *last good* spec is one that a ready member has run. A *restore in place*
-//! replaces all data with a backup.
+//! replaces all data with a backup. The operator restarts only a limited number of clusters at a
+//! time for its own changes; such a cluster has a *turn*.
 //!
 //! The preflight checks that Pods of a new spec can start, before a member stops for it. First the
 //! operator checks the Secrets and makes a dry run of a Pod. Then a *preflight Pod* runs the node's own
@@ -74,6 +75,7 @@ fn member_to_check(
         };
         config::files(&good).is_ok_and(|files| pod::revision(&good, &files) != desired.revision)
     });
+    // Unchecked stores are object stores that neither a Pod nor the last good spec uses yet.
     let is_new = has_changed || specs::unchecked_stores(context.cluster, kubernetes).is_some();
     let first = kubernetes.members().pop_first();
     is_new.then(|| first.unwrap_or_else(|| MemberName::new(context.name, 0)))
@@ -133,6 +135,7 @@ impl<C: Connect> Reconciler<C> {
         cache: &mut ApplyCache,
     ) -> Preflight {
         let member = member_to_check(context, (desired, observed), kubernetes);
+        // `check` reads the Secrets. It makes the dry run of a Pod only if it gets a member.
         if !cache.has_passed_preflight(&desired.revision) {
             let mut pods = observed.pods.iter();
             let outdated = pods.find(|(_, pod)| pod.revision != desired.revision);
@@ -170,7 +173,8 @@ impl<C: Connect> Reconciler<C> {
         let member = member_to_check(context, (desired, observed), kubernetes);
         let name = pod::preflight_name(context, &desired.revision, observed.awaits_restore);
 
-        // Delete the Pods of other specs, and those whose result is missing or too old.
+        // Delete the Pods of other specs, and those whose result is missing or too old. Only the
+        // check of a backup expires, before a restore in place.
         for pod in &kubernetes.preflight_pods {
             let is_void = preflight::was_evicted(pod) || preflight::has_expired(pod, observed);
             if member.is_none() || pod.name_any() != name || is_void {
@@ -182,6 +186,7 @@ impl<C: Connect> Reconciler<C> {
                     POD,
                     &pod.name_any(),
                     &uid,
+                    // No grace period.
                     Some(0),
                 )
                 .await?;

@@ -16,19 +16,22 @@ use crate::shards::{self, Change};
 
 impl<C: Connect> Reconciler<C> {
     /// Makes a bounded number of requests. Their watch events start the next reconciliation. A
-    /// failure is only an event: the cluster does not depend on these objects.
+    /// failed one is only an event: the cluster does not depend on these objects.
     pub(super) async fn update_shards(
         &self,
         context: &Context<'_>,
         report: Option<&ClusterReport>,
         objects: &Objects,
     ) -> Result<(), ReconcileError> {
+        // An object that cannot be decoded counts as missing.
         let stored = objects.shards.iter();
         let stored: Vec<_> = stored.filter_map(|shard| shard.0.as_ref().ok()).collect();
         let reported = report.map(|report| report.shard_list.as_slice());
         let (client, namespace) = (&self.client, context.namespace);
         let params = PatchParams::apply(FIELD_MANAGER).force();
         for change in shards::changes(context, reported, &stored) {
+            // Only the elected instance of the operator may write. Losing that role is the only
+            // error that this function returns.
             self.must_lead()?;
             let failure = match change {
                 Change::Write(object) => {
@@ -42,6 +45,7 @@ impl<C: Connect> Reconciler<C> {
                     })
                 }
                 Change::Delete { name, uid } => {
+                    // `None` leaves the grace period as it is.
                     let deleted = apply::delete(client, namespace, SHARD, &name, &uid, None).await;
                     // The object was replaced since it was read. The next reconciliation sees the
                     // new one.

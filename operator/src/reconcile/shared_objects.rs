@@ -3,6 +3,9 @@
 //! The reconciler calls this before it runs any step, because new Pods need these objects. It runs
 //! every few seconds, so it skips the requests while a hash of the objects is unchanged. Only a
 //! complete success stores that hash, so each failure is retried.
+//!
+//! Only the leading instance of the operator may write. It can lose the leadership during a
+//! reconciliation, so `must_lead` precedes each group of writes.
 
 use std::time::{Duration, Instant};
 
@@ -20,6 +23,8 @@ use crate::secrets::{self, SecretsError};
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Hashes everything whose change requires that the objects are applied again.
+/// `files_in_use` has the hashes of the configurations that Pods use. When the last Pod leaves one,
+/// the result changes, so that `prune_unused` runs and deletes it.
 fn inputs_hash(context: &Context<'_>, all: &[Object], files_in_use: &[String]) -> String {
     let bodies: Vec<&serde_json::Value> = all.iter().map(|object| &object.body).collect();
     // The certificates and the VAPID key are not in `all`. They depend on these.
@@ -106,6 +111,7 @@ impl<C: Connect> Reconciler<C> {
         }
 
         for object in all {
+            // `missing_kinds` has the optional kinds that the last discovery did not find.
             match self.applier.apply(context.cluster, object).await {
                 // `is_overtaken` includes 404, which for an apply means that the kind's API is
                 // missing. Monitoring may be skipped then, but the spec's routes may not.

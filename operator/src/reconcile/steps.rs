@@ -170,7 +170,9 @@ impl<C: Connect> Reconciler<C> {
                     return Ok(());
                 };
                 let (mut fresh_desired, files, target) = self.resolve_spec(&cluster, &fresh)?;
-                // The spec alone does not give these three, so they keep the values of this reconciliation.
+                // The spec alone does not give these three, so they keep the values of this
+                // reconciliation. `tolerated` has the Pod revisions of an earlier operator that
+                // match the spec, and `places` what the members must be spread over.
                 fresh_desired.tolerated = desired.tolerated.clone();
                 fresh_desired.places = desired.places;
                 fresh_desired.preflight = desired.preflight.clone();
@@ -371,6 +373,7 @@ impl<C: Connect> Reconciler<C> {
                 self.create_volume(&context, (member, *volume, *bytes), states)
                     .await?;
             }
+            // The first data volume of the new set makes that set the active one.
             Step::BeginRestore { member, bytes } => {
                 if let Some((old, new_set)) = restore_in_place(cluster) {
                     let mut claim = pod::claim(&context, member, Volume::Data, *bytes);
@@ -378,6 +381,8 @@ impl<C: Connect> Reconciler<C> {
                     self.applier.create(cluster, &claim).await?;
                 }
             }
+            // After this mark, the restore cannot be withdrawn. Here and in the next steps, the
+            // field `cluster` is the id of the running cluster, not the ImCluster.
             Step::CompleteRestore {
                 member,
                 uid,
@@ -390,8 +395,11 @@ impl<C: Connect> Reconciler<C> {
                 apply::merge(client, namespace, CLAIM, &name, uid, change).await?;
             }
             Step::DeleteInactiveVolume { name, uid } => {
+                // `None` is the grace period, which only Pods need.
                 apply::delete(client, namespace, CLAIM, name, uid, None).await?;
             }
+            // Without the id, a bootstrap member that restarts with an empty volume could create a
+            // second cluster.
             Step::SealPod {
                 member,
                 uid,
@@ -439,6 +447,7 @@ impl<C: Connect> Reconciler<C> {
                 let name = names::claim_in(set, member, Volume::Data);
                 apply::merge(client, namespace, CLAIM, &name, uid, change).await?;
             }
+            // The mark precedes the node's removal. It tells later plans that the member leaves.
             Step::ReleaseVolume { member, uid } => {
                 let change = json!({"metadata": {"annotations": {RELEASED_ANNOTATION: "true"}}});
                 let name = names::claim_in(set, member, Volume::Data);

@@ -3,6 +3,8 @@
 //! The watch strips all keys but the operator's own, so only a request shows whether a claim is
 //! current. `checked_claims` has a hash of each claim's version together with the wanted keys. So a
 //! claim is read once after each change of either, and not in each reconciliation.
+//!
+//! A *claim* is a PersistentVolumeClaim, and a *member* is a Pod of the cluster with its volumes.
 
 use std::collections::BTreeSet;
 
@@ -37,6 +39,8 @@ impl<C: Connect> Reconciler<C> {
         let mut checked = BTreeSet::new();
         for claim in &objects.claims {
             // The annotation lists keys of an earlier spec, which may have to be removed.
+            // Claims that are being deleted, or that belong to no member of this cluster, are left
+            // alone.
             let is_affected = has_keys || claim.annotations().contains_key(SPEC_KEYS_ANNOTATION);
             if !is_affected
                 || claim.metadata.deletion_timestamp.is_some()
@@ -51,14 +55,17 @@ impl<C: Connect> Reconciler<C> {
                 && let Some(found) = self.applier.check(cluster, CLAIM, &name).await?
                 && let Some(change) = claim_metadata::patch(storage, &found)
             {
+                // Only the leading replica of the operator may write, and this one may have lost
+                // the leadership during the read.
                 self.must_lead()?;
                 let uid = Uid(found.uid.unwrap_or_default());
                 match apply::merge(&self.client, &namespace, CLAIM, &name, &uid, change).await {
-                    // The watch reports its deletion.
+                    // The claim was deleted or replaced since the read. The watch reports that.
                     Err(error) if error.is_overtaken() => {}
                     result => result?,
                 }
             }
+            // After a patch this is the hash of the old version, so the claim is read once more.
             checked.insert(state);
         }
         // Replacing the set drops the hashes of old versions.

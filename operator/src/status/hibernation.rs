@@ -66,6 +66,7 @@ impl Hibernation {
         use Hibernation::{Stopped, Stopping, Waking};
         match (self, state.kind) {
             // A Ready that is false has another cause, such as an invalid spec, and stays.
+            // Ready means that the cluster matches its spec, so a stopped one is Ready.
             (Stopped, "Ready") if state.holds => {
                 condition_state("Ready", true, HIBERNATED, STOPPED)
             }

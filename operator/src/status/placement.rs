@@ -53,7 +53,10 @@ pub(super) fn placed(facts: &Facts<'_>) -> ConditionState {
         );
     };
 
-    // The first of these kinds that blocks the plan gives the reason.
+    // The first of these kinds that blocks the plan gives the reason. `InvalidPlacement`: the spec
+    // names an unknown member or zone. `PlacementUnmet`: the members cannot meet the spec.
+    // `Placing`: they do not meet it yet. The variant's name becomes the reason, so that of
+    // `InvalidPlacement` must equal `INVALID_PLACEMENT`, or `placement_mistake` misses it.
     for kind in [
         BlockerKind::Paused,
         BlockerKind::Restoring,

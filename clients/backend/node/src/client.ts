@@ -1,7 +1,7 @@
 /**
  * The client of an application backend. The generated services get a transport that adds the
  * headers, and retries each call on the nodes in turn. All attempts have the same message id or
- * idempotency key, so a change takes effect once.
+ * idempotency key, so a change takes effect once if the cluster supports such keys.
  */
 
 import { setTimeout } from "node:timers/promises";
@@ -140,7 +140,8 @@ export class Client {
         const attempts = new Attempts(timeoutMs ?? this.#timeoutMs);
         return this.#retry(path, attempts, signal, async ({ transport }) => {
           // A new key may need the cluster's time from a node, which can fail like any attempt.
-          // Later attempts find the key in `headers`.
+          // Later attempts find the key in `headers`. Reads, sends and read marks need none, because a
+          // repetition changes nothing. A cluster without the feature `idempotency_keys` gets none either.
           if (!headers.has(KEY_HEADER) && !TAKES_NO_KEY.test(method.name)) {
             const key = await this.#newKey(transport, signal, attempts.timeoutMs());
             if (key !== undefined) headers.set(KEY_HEADER, key);

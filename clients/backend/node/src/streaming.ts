@@ -11,7 +11,9 @@ import type { ChatCalls } from "./client.js";
 import { CarillonError } from "./errors.js";
 import * as v1 from "./v1.js";
 
+/** The pause between two pieces. A shorter one shows the text sooner, and costs more calls. */
 const PIECE_INTERVAL_MS = 100;
+/** How long a reader who has missed a piece, or has reloaded the page, waits for the whole text. */
 const REPEAT_INTERVAL_MS = 2_000;
 /** The contract's `content_bytes_max`, without the tag and the length of the text. */
 const TEXT_BYTES_MAX = 65_532;
@@ -20,6 +22,7 @@ const TEXT_BYTES_MAX = 65_532;
  * the node rejects the message.
  */
 const TEXT_BYTES_MIN = 1_024;
+/** A longer status is cut, as docs/backend/streaming.md promises. It counts code points. */
 const STATUS_CHARACTERS_MAX = 64;
 
 /** More text, or what the sender does until the next text. */
@@ -40,7 +43,8 @@ export interface Streamed {
  * Shows the text of `chunks` while it grows, and then sends it with the other fields of `request`.
  * The request's own text is sent only if the chunks have none.
  *
- * After a stop or an error of the iterator, it sends the text so far, and then throws that error.
+ * After a stop or an error of the iterator, it sends the text so far. It then throws the error,
+ * unless a reader has asked to stop.
  * A generator that waits cannot be closed, so pass a function: its signal aborts at the end.
  */
 export async function streamMessage(

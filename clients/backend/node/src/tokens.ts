@@ -10,6 +10,7 @@ import { SignJWT } from "jose";
 import { checkUserId } from "./ids.js";
 
 const LIFETIME_S = 3_600;
+// RFC 7518 sets these minimums for HS256 and RS256.
 const SECRET_BYTES_MIN = 32;
 const RSA_BITS_MIN = 2_048;
 
@@ -74,6 +75,7 @@ export class TokenSigner {
     if (!Number.isInteger(lifetimeS) || lifetimeS <= 0) {
       throw new TypeError(`the token's lifetime is ${lifetimeS} s; it must be a positive integer`);
     }
+    // Nodes revoke tokens by `iat`. After a revocation they reject each token without it.
     const iat = Math.floor(Date.now() / 1_000);
     const claims = { sub: checkUserId(userId), iat, exp: iat + lifetimeS, device_id: deviceId };
     return new SignJWT({ ...this.#claims, ...claims })

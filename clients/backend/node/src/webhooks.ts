@@ -11,6 +11,7 @@ import { Webhook } from "standardwebhooks";
 import * as v1 from "./v1.js";
 
 const SECRET_PREFIX = "whsec_";
+/** The minimum of the nodes, which reject a shorter secret because it can be guessed. */
 const SECRET_BYTES_MIN = 16;
 
 /** The headers of a request of `node:http` or of the Fetch API. */
@@ -50,6 +51,7 @@ export class WebhookVerifier {
   constructor(...secrets: string[]) {
     if (secrets.length === 0)
       throw new TypeError("there is no webhook secret; pass that of the nodes");
+    // The nodes trim the text of the file, too. "raw" makes the library use the decoded bytes as the key.
     this.#verifiers = secrets.map(
       (secret) => new Webhook(decodeSecret(secret.trim()), { format: "raw" }),
     );
@@ -82,6 +84,7 @@ export class WebhookVerifier {
 
   /** Throws unless one of the secrets verifies the request. */
   #verify(body: Uint8Array | string, headers: WebhookHeaders): void {
+    // The library takes a plain object of strings. Only the `Headers` of the Fetch API are iterable.
     const entries = Symbol.iterator in headers ? [...headers] : Object.entries(headers);
     const plain = Object.fromEntries(entries.map(([name, value]) => [name, String(value ?? "")]));
     let failure: unknown;

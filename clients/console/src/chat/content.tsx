@@ -19,6 +19,8 @@ export interface Uploads {
   useUrl(address: string | undefined): { url?: string; hasFailed?: boolean };
   mayDelete?: boolean;
 }
+
+// There is no default: each page that shows uploads must provide this context.
 export const UploadsContext = createContext<Uploads>(undefined!);
 
 /** Reads uploads as a moderator. The audit log records `reason`. */
@@ -27,6 +29,7 @@ export const moderatorUploads = (reason: string): Uploads => ({
   useUrl(address) {
     const { data, error } = useCall(
       "Moderation.ReadMedia",
+      // Without an address the call is disabled, so the assertion is harmless.
       { urls: [address!] },
       { reason, enabled: !!address },
     );

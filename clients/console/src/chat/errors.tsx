@@ -30,6 +30,8 @@ type Filter = Omit<Request<"Backend.ListRecentErrors">, "page_size">;
 export function RecentErrors({ title = "Recent errors", children, ...filter }: Filter & Titled) {
   const query = useCall("Backend.ListRecentErrors", { ...filter, page_size: ERRORS_MAX }, { live: WATCH_MS });
   const { user_id: user, conversation_id: conversation, kind } = filter;
+
+  // `useCall` disables a call that the session's role may not make.
   if (!query.isEnabled) return null;
   return (
     <Card title={title} about="From the nodes' memory. A restart empties it.">

@@ -9,7 +9,7 @@ import { Button, Field, Named, NodeLink, ShardLink, valuesOf, type Tone } from "
 import { sh, words } from "../ui/format.ts";
 import { meaningsOf, type Meaning } from "./names.ts";
 
-/** How often a list that others fill is fetched. The audit log counts each call. */
+/** How often the few polled lists, such as recent errors, are fetched. The audit log counts each call. */
 export const WATCH_MS = 5_000;
 /** After this many empty pages in a row, only the button "Load more" continues. */
 const EMPTY_PAGES_MAX = 20;
@@ -36,7 +36,7 @@ export function Verdict({ tone, title, children }: { tone: Tone; title: ReactNod
   );
 }
 
-/** Repeats the reads of the page. They are not live, because the audit log records them. */
+/** Repeats the reads of the page. Most are not polled, because the audit log records them. */
 export function Refresh() {
   return (
     <Button aria-disabled={useIsFetching({ predicate: isRecorded }) > 0} onClick={refresh}>
@@ -73,6 +73,7 @@ export function UrlForm({ submit, children }: { submit: string; children: ReactN
     for (const [name, value] of Object.entries(valuesOf(form.current!))) {
       const text = value.trim();
       if (name in chosen || text === (values[name] ?? "")) continue;
+      // An input that takes no user or group, or that the person may not search, has its text as the only id.
       const meanings = await meaningsOf(name, text, may);
       // The person has left or typed during the search, so its result is stale.
       if (!form.current || JSON.stringify(valuesOf(form.current)) !== typed) return;

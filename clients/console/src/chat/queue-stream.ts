@@ -12,7 +12,10 @@ const SPREAD_MS_MAX = 60_000;
 /** As in the node: a stream without a frame for this many heartbeat intervals is dead. */
 const SILENT_INTERVALS_MAX = 3;
 
-/** `live` is proven by a frame about the team. In all other states the caller must poll. */
+/**
+ * `live` is proven by a frame about the team. The node sends the first one soon after `watch`, but only to a
+ * member of the team. In all other states the caller must poll.
+ */
 export type QueueState = "connecting" | "waiting" | "live";
 
 /** Holds a stream as the agent, which watches `team`, and calls `onChange` after each change of its queue. */

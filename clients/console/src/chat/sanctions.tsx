@@ -2,6 +2,9 @@
 //
 // Each function returns the props of an `<Action>`: a button with a dialog that confirms the call. `request`
 // and `command` get the values of the inputs in `children`.
+//
+// `command` is the equal `carillon` command, which the dialog shows. The dialog also asks for the `reason`.
+// `run` replaces the single call; if it throws, the dialog stays open and shows the error.
 import { call, now } from "../api.ts";
 import type { Message } from "../contract/v1.ts";
 import type { ActionProps } from "../ui/action.tsx";

@@ -9,10 +9,12 @@ import type { GetMetricHistoryResponse } from "../contract/admin.ts";
 import { Button, Card, Loaded, Notice } from "../ui/blocks.tsx";
 import { bytes, compact, duration } from "../ui/format.ts";
 
+/** The time between two points of a node. More frequent calls would return nothing new. */
 const STEP_MS = 10_000;
 const HEIGHT_PX = 140;
 /** A young cluster's charts show at least this period. */
 const PERIOD_S_MIN = 300;
+/** One for each series of a chart, so a metric has at most two. Keep 6 digits: the area appends an alpha. */
 const COLOURS = ["#6d66f2", "#e08a00"];
 
 interface Metric {

@@ -13,6 +13,7 @@ const SLOTS = 4_096;
 export const SLOTS_PER_CELL = 64;
 const ROWS = SLOTS / SLOTS_PER_CELL;
 const MINUTE_MS = 60_000;
+/** The number of columns. Nodes keep 60 minutes; the minimum keeps a short history from stretching. */
 const [MINUTES_MIN, MINUTES_MAX] = [10, 60];
 /** With more shards, their labels would overlap. */
 const LABELS_MAX = 20;
@@ -34,6 +35,7 @@ interface Props {
  * Lays the load out with a column for each minute, and a row for each range of slots. The last column is now.
  */
 function gridOf(minutes: NonNullable<GetLoadResponse["minutes"]>, unit: Props["unit"]) {
+  // `minutes` is oldest first. The nodes may have begun a minute that `now()` has not reached.
   const lastMs = Math.max(now() - (now() % MINUTE_MS), minutes.at(-1)?.at_ms ?? 0);
   const age = (lastMs - (minutes[0]?.at_ms ?? lastMs)) / MINUTE_MS;
   const columns = Math.min(MINUTES_MAX, Math.max(MINUTES_MIN, age + 1));

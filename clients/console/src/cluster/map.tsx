@@ -63,8 +63,11 @@ export function ClusterMap({
   const byNode = useMemo(() => replicasByNode(nodes, shards, moves), [nodes, shards, moves]);
   const counts = [...byNode.values()].map(node => node.replicas.length);
   const most = Math.max(0, ...counts);
+
+  // The product counts each node as if it had the most replicas, so it is an upper bound for the links.
   const isDense = most > LINKS_PER_NODE_MAX || most * counts.length > LINKS_MAX;
 
+  // `stateOf` returns a tone, such as "good", and the state in a word or two.
   const stateOf = useStateOf();
   // Among many nodes, those that need attention come first.
   const isQuiet = (node: NodeStatus) => Number(!isDense || stateOf(node)[0] === "good");

@@ -23,6 +23,7 @@ const SETTINGS: Record<Name, [meaning: string, spec?: Spec]> = {
   shards_max: ["Most shards that automatic splits create", ["placement.splitting.maxShards"]],
   split_size_gib: ["Size at which a shard splits, GiB; 0: never", ["placement.splitting.size", gib => `${gib}Gi`]],
   split_load_commands_per_s: ["Commands per second at which a shard splits; 0: never", ["placement.splitting.commandsPerSecond"]],
+  // The resource has the opposite flag, `paused`.
   rebalance: ["Balance replicas and leaders", ["placement.rebalancing.paused", text => text !== "true"]],
   preferred_leader_zones: ["Zones of the leaders, best first", ["placement.preferredLeaderZones", zonesOf]],
   concurrent_moves_max: ["Concurrent moves in the cluster", ["placement.rebalancing.maxMoves"]],
@@ -122,6 +123,7 @@ export function Settings() {
 function Change({ settings, name }: { settings: ClusterSettings; name: Name }) {
   const kubectl = useKubectl();
   const [meaning, spec] = SETTINGS[name];
+  // A setting without a `spec` has no field in the `ImCluster`, so no patch can change it.
   const isManaged = spec && settings.manager?.settings?.includes(name);
   const input = { name: "value", defaultValue: textOf(settings, name) };
 
@@ -131,6 +133,7 @@ function Change({ settings, name }: { settings: ClusterSettings; name: Name }) {
       label="Change"
       title={`Change ${name}`}
       request={({ value }) => requestOf(name, value)}
+      // This is the equivalent command of the CLI. `zonesOf` leaves a number or a boolean unchanged.
       command={({ value = "" }) =>
         sh`carillon admin settings --${name.replaceAll("_", "-")} ${zonesOf(value).join(",")}`
       }

@@ -13,7 +13,7 @@ const MANY_SHARDS_EVERY_MS = 10_000;
 /** For this long after its start, a node that receives replicas counts as joining. */
 const JOINING_S = 600;
 const JUST_STARTED_S = 60;
-/** Nodes that have started together with the oldest one are not marked as new. */
+/** Nodes that have started together with the oldest one are not marked as new, as in a new cluster. */
 const STARTED_TOGETHER_S = 2;
 
 /** What a node in such a state is called when its drain is done. */

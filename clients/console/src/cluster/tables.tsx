@@ -39,6 +39,7 @@ export function ShardTable({ shards = [] }: { shards?: ShardStatus[] }) {
         {
           title: "Slots",
           end: true,
+          // The meta group's id is absent, so its cell stays empty.
           cell: shard => shard.shard_id && `${shard.slot_first ?? 0}–${shard.slot_last ?? 0}`,
           sort: shard => shard.slot_first,
         },

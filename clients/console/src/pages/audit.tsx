@@ -38,6 +38,7 @@ export function AuditPage() {
             <Table
               label="Audit records"
               rows={pages.flatMap(page => page.records ?? [])}
+              // The table shows all loaded rows. `More` below loads further pages from the cluster.
               step={Infinity}
               empty={<Empty icon={ScrollText} title="No record matches" />}
               columns={[

@@ -25,7 +25,7 @@ import { More, Table } from "../ui/table.tsx";
 
 const MESSAGES_PER_PAGE = 20;
 const QUERY_LENGTH_MAX = 500;
-/** Six hours. */
+/** The longest pause between two messages of a member: six hours. */
 const SLOW_MODE_S_MAX = 21_600;
 
 const kindOf = ({ kind }: Conversation) => enumWords(kind, 2);
@@ -91,6 +91,7 @@ function OneConversation({ id }: { id: string }) {
       {sentence(kindOf(one))} {one.name && "·"} <bdi className="written">{one.name}</bdi>
     </>
   );
+  // A group ends with its last member, so one without a `member_count` gets no actions.
   const actions = (
     <>
       <Refresh />

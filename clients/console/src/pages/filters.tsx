@@ -21,6 +21,7 @@ const ACTIONS: [string, string][] = [
   ["REPORT", "Accept it, and report it"],
 ];
 
+// A filter has either a word or a domain.
 const patternOf = ({ word, domain }: Filter) => word ?? domain ?? "";
 
 /** The filters of the form, one for each line. */
@@ -171,6 +172,7 @@ function Outcome({ written, rejected, text, matches = [] }: TestFiltersResponse 
         columns={[
           {
             title: "Match",
+            // The cluster counts in UTF-16 code units, as `slice` does. Its JSON leaves out 0.
             cell: ({ start = 0, length = 0 }) => (
               <bdi className="written">{written.slice(start, start + length)}</bdi>
             ),

@@ -74,6 +74,7 @@ function Webhook() {
   const { result, node_id, atMs = 0 } = test.data ?? {};
   // An accepted test says nothing about the requests that fail after it.
   const showsTest = result && (result.outcome !== "ACCEPTED" || atMs >= lastMs);
+  // `aria-disabled` keeps the focus on the button but blocks no click, so the handler checks, too.
   const button = (
     <Button kind="primary" aria-disabled={test.isPending} onClick={() => test.isPending || test.mutate()}>
       Send a test event
@@ -219,6 +220,7 @@ function Push() {
           empty={<Empty icon={BellOff} title={`No device of ${test.variables} has a push target`} />}
           columns={[
             { title: "Device", cell: device => <bdi className="written">{device.device_id}</bdi> },
+            // The 2 drops the two words of the enum's prefix.
             { title: "Provider", cell: device => enumWords(device.push_target?.transport, 2) },
             { title: "Answer", cell: device => <PushAnswer result={device.push_target?.last_result} /> },
           ]}

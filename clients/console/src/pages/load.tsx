@@ -33,7 +33,7 @@ const ROWS = 8;
  */
 const HOT_SHARE = 0.25;
 const HOT_COMMANDS_PER_S = 1;
-/** A time after all minutes, for a call that needs none of them. */
+/** `GetLoad` returns the heat map's minutes from `since_ms` on. This time leaves out all of them. */
 const NO_MINUTES_MS = Number.MAX_SAFE_INTEGER;
 
 type Rates = { id?: string; commands_per_s?: number; bytes_per_s?: number };
@@ -165,6 +165,7 @@ function HotConversation({ shards }: { shards: ShardLoad[] }) {
   const { id, commands_per_s = 0 } = conversationsOf(shards)[0] ?? {};
   if (commands_per_s < Math.max(HOT_COMMANDS_PER_S, HOT_SHARE * totalOf(shards))) return null;
   // The shard that stores this conversation, if the conversation makes over half of its commands.
+  // The node decides that in `split_cannot_help`, which is always about the shard's first conversation.
   const own = shards.find(
     shard => shard.split_cannot_help && shard.conversations?.[0]?.conversation_id === id,
   );

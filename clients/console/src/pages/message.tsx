@@ -15,6 +15,8 @@ import { callCommand, sentence, sh, words } from "../ui/format.ts";
 
 const TONES: Record<string, Tone> = { YES: "good", NO: "warning", PENDING: "info" };
 
+// An unavailable shard is a fault of the cluster, so it is critical whatever the outcome. `SKIPPED` and
+// `UNKNOWN` are neutral.
 function toneOf({ outcome = "UNKNOWN", cause }: DeliveryStep): Tone {
   return cause === "DELIVERY_CAUSE_SHARD_UNAVAILABLE" ? "critical" : (TONES[outcome] ?? "neutral");
 }
@@ -31,6 +33,8 @@ export function MessagePage() {
   // People rarely know a seq, and mostly ask about the newest send. The call cannot find the newest send of
   // one sender, so in a group a sender needs a client message id.
   const isNewest = !url.seq && !client_message_id && (!sender || conversation.startsWith("direct:"));
+
+  // For the newest send this is `false`, which adds no field to the request.
   const message = url.seq ? { seq: Number(url.seq) } : !isNewest && { sender_id: sender, client_message_id };
   const enabled = !!(conversation && user && (isNewest || url.seq || (sender && client_message_id)));
   const request = { conversation_id: conversation, user_id: user, ...message };

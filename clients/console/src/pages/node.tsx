@@ -64,6 +64,7 @@ function Details({ node }: { node: NodeStatus }) {
           ...(node.up && {
             Leaders: count(node.leaders),
             Connections: count(node.sessions),
+            // The node's JSON leaves out an uptime of 0 seconds.
             Release: `${node.version}, started ${duration((node.uptime_seconds || 1) * 1_000)} ago`,
             Memory: bytes(node.memory_bytes) + limit,
             Disk: <Disk node={node} />,

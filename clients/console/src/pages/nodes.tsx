@@ -13,7 +13,7 @@ import { Table } from "../ui/table.tsx";
 
 /** With more nodes, the round trips are those between zones. */
 const MATRIX_NODES_MAX = 12;
-/** This long after its start, a node has measured its round trips. */
+/** Nodes measure their round trips every 5 s. Before this uptime, a 0 may only mean "not measured yet". */
 const MEASURED_S = 15;
 const VIEWS = { Map: MapView, Shards: ShardsView, Settings };
 /** One empty list for all renders, so that the map can keep its memoized layout. */
@@ -73,6 +73,8 @@ function MapView() {
           <Card title="Nodes">
             <Table
               label="Nodes"
+              // Nodes that are down come first. The sort copies, because `RoundTrips` needs the original
+              // order.
               rows={list.toSorted((a, b) => Number(!!a.up) - Number(!!b.up))}
               step={20}
               columns={[

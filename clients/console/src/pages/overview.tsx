@@ -120,9 +120,11 @@ function ProblemRow({ problem }: { problem: Problem }) {
   const { kind, severity, message, action, runbook = "", node_ids = [], shard_ids = [] } = problem;
   const tone =
     severity === "SEVERITY_CRITICAL" ? "critical" : severity === "SEVERITY_WARNING" ? "warning" : "info";
+  // Links to the page Integrations only if the person's roles allow the call that it shows.
   const hasTest = useMay()("Backend.ListRecentErrors") && INTEGRATION_KINDS.test(kind ?? "");
   const links = [
     ...node_ids.map(id => <NodeLink key={id} id={id} />),
+    // A node and a shard may have the same id, so shards get negative keys. Node ids begin at 1.
     ...shard_ids.map(id => <ShardLink key={-id} id={id} />),
   ];
 

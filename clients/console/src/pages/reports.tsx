@@ -42,6 +42,7 @@ const AHEAD_MIN = 5;
 /** The node takes 1,024 bytes, and a character has at most 4. */
 const COMMENT_LENGTH_MAX = 256;
 
+// The 2 drops the words of the enum's prefix, such as `REPORT_REASON_`.
 const reasonOf = ({ reason }: { reason?: ReportReason }) => sentence(enumWords(reason, 2));
 const decisionOf = ({ decision }: ReportResolution) => enumWords(decision, 2);
 
@@ -128,6 +129,8 @@ export function ReportsPage() {
  */
 function useQueue(id: string | undefined, filter: Record<string, string | undefined>) {
   const { state, reason, user, conversation } = filter;
+
+  // `replace` changes only the first hyphen, and no value of `REASONS` has more.
   const wanted = reason && (`REPORT_REASON_${reason.toUpperCase().replace("-", "_")}` as ReportReason);
   const request = {
     resolved: !!state,

@@ -2,6 +2,9 @@
 //
 // A backup restores one point in time. The log archive has copies of the Raft logs, and restores any point
 // after its base backup. The cold tier is an object store for old messages, whose files are called segments.
+//
+// A node's "State" is the size of its replicas' data, without the Raft log. A table's `step` is the number of
+// rows that it shows at first, and `end` aligns a column at the end of the line.
 import { useCall } from "../api.ts";
 import { useKubectl, useNodes } from "../cluster/state.tsx";
 import { Disk, diskUsed } from "../cluster/tables.tsx";

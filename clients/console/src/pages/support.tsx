@@ -23,6 +23,7 @@ import { Page, useTicking } from "../ui/blocks.tsx";
 import { callCommand, count } from "../ui/format.ts";
 import { More } from "../ui/table.tsx";
 
+// A customer who has waited longer gets a warning colour. It changes nothing else.
 const LONG_WAIT_MS = 5 * 60_000;
 /** The agent's teams are looked for in this many pages of the agent's conversations. */
 const LIST_PAGES_MAX = 20;
@@ -38,6 +39,7 @@ const refresh = () => queries.invalidateQueries({ queryKey: ["support"] });
 
 export function SupportPage() {
   const [{ user_id, login }, [{ as }]] = [useSession(), useUrlQuery()];
+  // `as` comes from the URL, so it counts only in development mode, where no login names a user.
   const user = login === "development" ? as : user_id;
   if (user) return <Desk key={user} user={user} />;
   return (
@@ -293,6 +295,7 @@ function Customer({ id, team, pollMs }: { id: string; team: string; pollMs?: num
       ? { Take: ["AssignSupportConversation", { conversation_id, agent_id: chat.user }] }
       : {};
 
+  // The id is support:TEAM,CUSTOMER.
   const customer = id.slice(id.indexOf(",") + 1);
 
   return (

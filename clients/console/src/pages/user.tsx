@@ -29,6 +29,7 @@ function Account({ user: { ban, deleted_at_ms } }: { user: User }) {
   return ban ? <Badge tone="critical">banned</Badge> : <Badge>active</Badge>;
 }
 
+// A search text without spaces may be an id, so the page also offers to open it directly.
 function Users() {
   const [{ q = "" }] = useUrlQuery();
   const query = useFilteredPages("Backend.SearchUsers", { query: q }, "users");
@@ -119,6 +120,7 @@ function Details({ id, user = {}, presence = {}, settings = {}, ...data }: Inspe
       <Facts>
         {{
           State: <Account user={user} />,
+          // A ban without an end lasts until the user is reactivated.
           "Banned until": ban && (ban.until_ms ? <Time ms={ban.until_ms} /> : "reactivated"),
           "Reason of the ban": ban?.reason,
           Deleted: user.deleted_at_ms && <Time ms={user.deleted_at_ms} />,

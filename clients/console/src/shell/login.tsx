@@ -59,6 +59,7 @@ export function Login() {
     },
   });
 
+  // The token is in the URL's fragment, which the browser sends to no server or proxy.
   const link = path.split("/login/")[1];
 
   useEffect(() => {
@@ -163,6 +164,7 @@ export function Renewal() {
       sessionStorage.renewed = expires_at_ms;
       location.assign(providerUrl());
     }
+    // `minutes` changes each minute, so a page that was busy gets another chance.
   }, [minutes, isDue]);
 
   return (

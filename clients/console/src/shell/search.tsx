@@ -1,6 +1,7 @@
 // One box that opens a user, a conversation, a message, a node or a shard.
 //
 // It makes no call: it guesses from the form of the text, and offers a link for each meaning.
+// `may` tells whether the signed-in user may call a method, so no link leads to a view that would fail.
 import { SearchIcon } from "lucide-react";
 import { useEffect, useRef, useState, type KeyboardEvent as ReactKeyboardEvent } from "react";
 import { useMay, type Method } from "../api.ts";

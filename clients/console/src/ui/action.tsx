@@ -70,6 +70,7 @@ export function Action<M extends Method>(props: ActionProps<M>) {
 
 /** Confirms a call and makes it. Afterwards the reads of the page repeat. */
 export function ActionDialog<M extends Method>(props: ActionProps<M> & { onClose: () => void }) {
+  // The inputs own their values. `form` is a copy, from which the shown command and `children` derive.
   const element = useRef<HTMLFormElement>(null);
   const [form, setForm] = useState<Form>({});
   const run = props.run ?? ((request, reason) => call(props.method, request, { reason }));
@@ -89,6 +90,7 @@ export function ActionDialog<M extends Method>(props: ActionProps<M> & { onClose
   useLayoutEffect(() => setForm(element.current ? valuesOf(element.current) : {}), []);
   const kubectl = read(props.kubectl, form);
   const command =
+    // `method` is `Service.Name`, and `carillon call` takes only the name.
     read(props.command, form) ?? callCommand(props.method.split(".")[1]!, read(props.request, form));
 
   return (

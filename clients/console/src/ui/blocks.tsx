@@ -95,7 +95,7 @@ export function useIsOld({ error, isFetching, dataUpdatedAt }: Query<unknown>, e
 /** Shows the data of a query, a placeholder, or the error. Old data stays, and shows its age. */
 export function Loaded<Data>(props: {
   query: Query<Data>;
-  /** The query's interval, if it is longer than `LIVE_MS`. */
+  /** The query's interval, if it is longer than `LIVE_MS`. Its data counts as old that much later. */
   everyMs?: number;
   children: (data: Data) => ReactNode;
 }) {

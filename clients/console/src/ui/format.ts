@@ -5,7 +5,7 @@ const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignific
 
 /** 12,345 */
 export const count = (value = 0) => exact.format(value);
-/** 12.3K */
+/** 12.3K. Below 1 it keeps two decimals, because three significant digits would show 0.00123. */
 export const compact = (value = 0) => short.format(value < 1 ? Number(value.toFixed(2)) : value);
 /** 1 node, 2 nodes */
 export const plural = (value = 0, noun: string) => `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
@@ -68,6 +68,6 @@ export const sh = (texts: TemplateStringsArray, ...values: (string | number | un
     ),
   );
 
-/** The command for a method that has none of its own. */
+/** The command line for an API method without a CLI command of its own. It acts as `user`, if given. */
 export const callCommand = (method: string, request: object, user?: string) =>
   `carillon call${user ? sh` --as ${user}` : ""}${sh` ${method} ${JSON.stringify(request)}`}`;

@@ -29,13 +29,15 @@ interface TableProps<Row> {
 export function Table<Row>({ label, rows = [], rowKey, empty, step = 50, ...props }: TableProps<Row>) {
   const columns = props.columns.filter(column => !!column);
   const [shown, setShown] = useState(step);
-  // `sign` is 1 for ascending. A click reverses it; a first click on numbers puts the largest first.
+  // `sign` is 1 for ascending. A click reverses it. A first click sorts descending in a column with `end`,
+  // which usually has numbers.
   const [order, setOrder] = useState({ title: "", sign: 1 });
   if (!rows.length) return empty;
 
   const value = columns.find(column => column.title === order.title)?.sort;
   const sorted = value
     ? rows.toSorted((first, second) => {
+        // The node's JSON leaves out 0, so a missing value sorts as 0.
         const [a, b] = [value(first) ?? 0, value(second) ?? 0];
         return order.sign * (a < b ? -1 : a > b ? 1 : 0);
       })

@@ -116,6 +116,7 @@ macro_rules! pages {
     )*};
 }
 
+// The SDK asks for no page size, so the 50 items are the default of the cluster.
 pages!(
     RowPage(ConversationRow),
     ItemPage(TimelineItem),

@@ -5,6 +5,7 @@
 //! doc comments. `uniffi::remote` exports a type of the SDK, and must repeat its definition
 //! exactly. The interface has only signed integers, because Java has no unsigned ones. So `int` and
 //! `long` convert.
+//! They cap a value that does not fit, which only a forged one can cause.
 
 use carillon_sdk::proto::attachment::Kind;
 use carillon_sdk::{self as sdk, ItemKind, PartialProgress, PartialState, User, json, proto};
@@ -329,6 +330,8 @@ fn attachments_of(content: &proto::Content) -> Vec<Attachment> {
 
 impl From<sdk::TimelineItem> for TimelineItem {
     fn from(item: sdk::TimelineItem) -> Self {
+        // System and deleted items have no content. The methods of `item` run first, because the
+        // code below moves its fields.
         let content = item.message.content().cloned().unwrap_or_default();
         let is_deleted_by_moderator = item.is_deleted_by_moderator();
         let is_unavailable = item.is_unavailable();

@@ -37,6 +37,7 @@ impl Api {
         let request = v1::MarkReadRequest {
             conversation_id: conversation.into().into(),
             read_seq: seq,
+            // The other members get a read receipt.
             private: false,
         };
         self.call(request).await

@@ -6,6 +6,10 @@
 //! The first frame of a stream, `Welcome`, names the history generation. That text changes when the
 //! cluster's data is rewound, as by a restore, and old positions may then name other messages. The
 //! cursor is the last inbox entry that the application has processed.
+//!
+//! A *round* tries each endpoint once, and the back-off grows with the rounds. A *learned* endpoint
+//! is an address that a node has named. `Endpoints` takes each index modulo its length. A *spread*
+//! is the time over which an overloaded node asks its clients to distribute their retries.
 
 use std::time::Duration;
 
@@ -121,6 +125,8 @@ impl Session {
         let now = Instant::now();
         self.link = Link::Waiting(now + wait);
         self.sent_away_at = Some(now);
+        // The next `Hello` says so. If the device still counts as online, the application backend
+        // then gets no event about it.
         self.is_handover = true;
         self.attempts = Attempts::default();
         self.pending.connection_lost();
@@ -185,6 +191,7 @@ impl Session {
             return;
         }
 
+        // A reply names the `seq` of its target, which may now be another message.
         self.pending.drop_replies();
         self.inbox = Inbox::new(welcome.inbox_cursor);
         self.acked = 0;

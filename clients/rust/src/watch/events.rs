@@ -21,6 +21,7 @@ use crate::events::Event;
 /// Maximum number of waiting events of rooms. Above it, the oldest messages are dropped.
 const READY_MAX: usize = 256;
 /// Maximum number of waiting `MessagesUpdated` frames. Above it, only their revision is kept.
+/// The queue may then grow by one frame for each watched conversation.
 const UPDATES_MAX: usize = 64;
 /// Maximum number of waiting live messages. Later ones are dropped: the inbox has them, too.
 const LIVE_MESSAGES_MAX: usize = 64;
@@ -41,7 +42,8 @@ pub(crate) struct WatchEvents {
     /// Early copies of new messages, which also arrive later as inbox entries.
     live: VecDeque<v1::Message>,
     updates: VecDeque<v1::MessagesUpdated>,
-    /// The presences, the ends of rooms, and a change of the feed.
+    /// The presences, the ends of rooms, and a change of the user's feed of posts. It needs no
+    /// limit: a presence replaces that of the same user, and at most one change waits.
     others: VecDeque<Event>,
 }
 
@@ -87,6 +89,8 @@ impl WatchEvents {
         let Some(room) = self.rooms.remove(id) else {
             return false;
         };
+
+        // An application that has left the room expects no further event of it.
         if !room.has_left {
             self.others.push_back(Event::RoomLeft {
                 conversation_id: id.to_owned(),
@@ -140,6 +144,9 @@ impl WatchEvents {
         if self.updates.len() >= UPDATES_MAX {
             self.updates
                 .retain(|older| older.conversation_id != update.conversation_id);
+
+            // A frame has the changes after `after_revision` through `revision`. This range is
+            // empty, so it leaves a gap after the application's last revision.
             update.after_revision = update.revision;
             update.messages = Vec::new();
         }

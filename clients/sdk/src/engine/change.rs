@@ -32,6 +32,7 @@ pub(super) fn apply_to_message(entry: &OutboxEntry, user: &str, message: &mut v1
         return;
     }
     match &entry.action {
+        // If the contents are equal, the report may have come, and its edit time must stay.
         Action::Edit { content, .. } if message.content() != Some(content) => {
             message.body = Some(Body::Content(content.clone()));
             message.edited_at_ms = entry.written_at_ms;
@@ -97,6 +98,7 @@ pub(super) fn set_own(action: &Action, message: &mut v1::Message) {
 }
 
 /// Compares two reactions without their variation selectors, as the cluster does.
+/// They only choose between the text form and the emoji form of the same character.
 fn is_same_reaction(one: &str, other: &str) -> bool {
     let is_kept = |character: &char| !matches!(character, '\u{fe0e}' | '\u{fe0f}');
     one.chars()

@@ -17,7 +17,8 @@ use super::{Engine, ViewId};
 use crate::error::{Error, Result};
 use crate::model::ChatEvent;
 
-/// The cluster drops a larger event without an error.
+/// The cluster drops a larger event without an error. It must equal `CUSTOM_BYTES_MAX` in the
+/// gateway's `live/ephemeral.rs`, which also measures the encoded `Custom`.
 const EVENT_BYTES_MAX: usize = 1_024;
 /// Events that wait for a reader. Beyond it, the reader loses the oldest.
 const EVENTS_WAITING_MAX: usize = 256;

@@ -47,7 +47,8 @@ struct Position {
 #[derive(Debug)]
 struct Post {
     message: v1::Message,
-    /// Empty if the cluster has no digests.
+    /// The cluster's fingerprint of the message, which the SDK only sends back. Empty if the
+    /// cluster has no digests.
     digest: Vec<u8>,
 }
 
@@ -203,7 +204,8 @@ impl Engine {
         }
     }
 
-    /// Drops the messages and page tokens of an earlier history generation.
+    /// Drops the messages and page tokens of an earlier history generation. The generation changes
+    /// when the cluster may have lost data, as in a restore.
     pub(super) fn clear_feeds(&mut self) {
         let newest = self.newest_of_feed();
         for feed in self.feeds.values_mut() {
@@ -249,6 +251,8 @@ impl Engine {
     }
 
     fn read_feed_page(&mut self, page_token: String, read: FeedRead) {
+        // A page has only skipped items or only shown ones, so its token is exactly between them.
+        // The node caps a size above its limit, and further pages bring the rest.
         let page_size = match read.position.skipped {
             0 => read.position.size - read.messages.len(),
             skipped => skipped,
@@ -286,7 +290,8 @@ impl Engine {
             }
         };
 
-        // Skipped items only move the start of the window.
+        // Skipped items only move the start of the window. If the feed ends among them, it has
+        // shrunk, and the window shows them instead of nothing.
         let (position, token) = (&mut read.position, page.next_page_token.clone());
         let posts = complete(page, &read.known);
         if position.skipped > 0 && !token.is_empty() {

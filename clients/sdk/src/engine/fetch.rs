@@ -9,6 +9,8 @@
 //! `revision_head` is the highest one that is known to exist. If it passes the stored revision,
 //! changes are missing, and the check runs again. A span is a range of `seq` that the store has
 //! completely.
+//!
+//! A *view* is the engine's side of one timeline: its window, and the page that it needs.
 
 use carillon_proto::v1;
 use carillon_proto::v1::list_messages_request::Start;
@@ -56,7 +58,8 @@ impl Engine {
         let open = &self.conversations[id];
         let is_busy = self
             .is_waiting_for(|purpose| matches!(purpose, Purpose::Page(other, _) if other == id));
-        // While `needs_settling` is set, a window may still ask for the page that has just arrived.
+        // `needs_settling` says that the views have not computed `needed` since the last response.
+        // Until they have, a window may still ask for the page that has just arrived.
         if is_busy || open.is_blocked || open.needs_settling || !open.retry.is_due(&self.clock) {
             return Ok(None);
         }
@@ -169,6 +172,8 @@ impl Engine {
                 (record.revision, record.inbox_skips) =
                     (response.revision, Some(self.account.inbox_skips));
                 self.store.save_timeline(id, record)?;
+                // The earlier end is the higher one if the cluster has lost messages. Those are
+                // deleted, too.
                 self.store
                     .delete_through(id, response.last_seq.max(call.last_seq))?;
                 self.apply_page(id, page, response)?;

@@ -13,6 +13,7 @@ use crate::error::{Error, Result};
 use crate::store::Span;
 
 fn is_user(id: &str) -> bool {
+    // A comma separates the parts of a conversation's id, so no user id has one.
     let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b",/".contains(&byte);
     (1..=USER_ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_allowed)
 }

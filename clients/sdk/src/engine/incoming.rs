@@ -108,6 +108,7 @@ impl Engine {
 
     /// Records the end of a conversation, and starts its cursor if it has none. A direct
     /// conversation that `is_new` starts at its beginning, and any other at its unread messages.
+    /// Rooms and broadcasts get no cursor, so their messages never enter the queue.
     pub(super) fn follow_row(&self, row: &StoredRow, is_new: bool) -> Result<()> {
         use v1::ConversationKind::{Broadcast, Room};
         if !self.incoming.is_started || matches!(row.summary.kind(), Room | Broadcast) {
@@ -169,8 +170,8 @@ impl Engine {
     /// Moves the cursor over an entry, and queues it if it is another user's message.
     fn take_entry(&mut self, cursor: &mut IncomingCursor, entry: &v1::Message) -> Result<()> {
         cursor.seq = Some(entry.seq);
-        // After a restore of the cluster, cursors start again. The time excludes what the queue has
-        // had.
+        // After a restore of the cluster, cursors start again, and a `seq` can be reused.
+        // So only the time excludes what the queue has had.
         if self.counts_as_unread(entry) && entry.sent_at_ms > cursor.skipped_through_ms {
             cursor.sent_at_ms = entry.sent_at_ms;
             self.incoming.last_position = self.store.add_incoming(entry)?;
@@ -273,10 +274,12 @@ impl Engine {
             self.save_profile(profile)?;
         }
         for message in &page.messages {
+            // Events may have moved the cursor during the call, and queued these messages.
             if Some(message.seq) > cursor.seq {
                 self.take_entry(cursor, message)?;
             }
         }
+        // A page covers positions that it has no message for, so the cursor moves to its end.
         if !page.next_page_token.is_empty() {
             cursor.seq = cursor.seq.max(Some(page.covered_to));
             return Ok(());

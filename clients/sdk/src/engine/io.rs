@@ -20,11 +20,14 @@ pub(crate) enum Effect {
     /// Starts a session, which reconnects until it ends.
     Connect {
         session: CallId,
+        /// The last inbox entry that the store has applied or skipped.
         inbox_cursor: u64,
+        /// The generation of that cursor. It changes when the cluster's data is rewound, as by a
+        /// restore.
         history_generation: String,
     },
     Disconnect,
-    /// Asks the callback for a token before the next use.
+    /// Asks the app's token callback for a token before the next use.
     RenewToken,
     Request(CallId, Request),
     /// Stops waiting for a response. The request may still take effect.
@@ -34,7 +37,8 @@ pub(crate) enum Effect {
         conversation: String,
         kind: v1::ephemeral_event::Kind,
     },
-    /// Moves the copy of a file into the file cache if it has an address, else deletes it.
+    /// Ends the outbox's use of its copy of a file. With `url`, the address of its upload, the copy
+    /// moves into the file cache. Otherwise it is deleted.
     ReleaseFile {
         name: String,
         url: Option<String>,

@@ -130,6 +130,8 @@ impl Engine {
         self.stop_session(Link::Idle);
         self.link_retry.fail(&self.clock, &mut self.random);
         self.status = Status::Connecting;
+
+        // An outbox entry that names a `seq`, such as an edit, could now change another message.
         self.drop_entries_with_positions()?;
         self.store.clear()?;
         self.account = Account {
@@ -158,6 +160,9 @@ impl Engine {
     /// again.
     pub(super) fn skip_inbox(&mut self, through: u64) {
         self.account.inbox_cursor = self.account.inbox_cursor.max(Some(through));
+
+        // Only the inbox reports hidden messages. A new count makes each timeline replace its
+        // stored messages, instead of reading only their changes.
         self.account.inbox_skips += 1;
         self.list_sync.require(through);
         self.cancel(|purpose| matches!(purpose, Purpose::Page(..)));
@@ -210,6 +215,7 @@ impl Engine {
                     // This plans a read of the sender's profile. `false`: the message is not of a
                     // large group.
                     self.people.message_arrived(&message, false);
+                    // This feeds the queue of `Chat::incoming`, if the app uses that.
                     self.follow_entry(&message)?;
                     // `true`: the store takes each message of the inbox, also for a closed
                     // conversation.
@@ -235,7 +241,8 @@ impl Engine {
             Event::FeedChanged => self.feeds_changed(),
             Event::Presence(presence) => self.people.update_presence(presence),
             Event::Ephemeral(event) => self.apply_ephemeral_event(event),
-            // The next message of a room shows a gap by its position.
+            // Other events need no action. If a room has skipped messages, the position of its next
+            // one shows the gap.
             _ => {}
         }
         Ok(())
@@ -253,6 +260,7 @@ impl Engine {
             self.cancel_stream_requests();
         }
 
+        // Only an unknown generation is set here. Another one arrives as `HistoryChanged`.
         if self.account.history_generation.is_empty() {
             self.account.history_generation = history_generation;
         }

@@ -18,6 +18,7 @@ use crate::updates::{Publisher, Reader, Updates};
 
 pub(super) struct ListView {
     publisher: Publisher<ConversationRow, ListState>,
+    /// Whether the view shows the archived conversations instead of the others.
     archived: bool,
     /// How many rows the view shows at most.
     size: usize,
@@ -85,6 +86,8 @@ impl Engine {
             conversation_id: id.to_owned(),
             last_seq,
         });
+
+        // The heads stay sorted by id, with one for each broadcast.
         let mut heads = self.broadcasts.current().values.clone();
         match heads.binary_search_by_key(&id, |head| &head.conversation_id) {
             Ok(index) => heads[index] = head,
@@ -94,6 +97,7 @@ impl Engine {
     }
 
     /// Marks the lists in which a preview has expired for a refresh.
+    /// For a later expiry, `has_reached_unix` also sets the timer that wakes the engine.
     pub(super) fn expire_rows(&mut self) {
         for list in self.lists.values_mut() {
             if list
@@ -141,6 +145,8 @@ impl Engine {
                 .last_message
                 .iter()
                 .for_each(|last| expiry.note(last));
+
+            // The row of a thread also shows its root, the message to which the thread replies.
             if let Some(root) = &row.summary.root {
                 expiry.note(root);
             }
@@ -172,6 +178,8 @@ impl Engine {
         if let Some(root) = &mut summary.root {
             expiry.apply(root);
         }
+
+        // A saved profile that has changed touches all rows, so no reused row keeps the old one.
         if let Some(sender) = &mut summary.last_sender
             && let Some((newer, _)) = self.store.profile(&sender.user_id)?
             && newer.changed_at_ms > sender.changed_at_ms

@@ -7,6 +7,9 @@
 //! open while the app shows it. Its check (`is_checked`) reads the changes that the store has
 //! missed, and runs again when `revision_head` passes the stored revision. A live message is an
 //! early copy of a message that also arrives as an entry of the user's inbox.
+//!
+//! A window is the part of a conversation that a timeline shows. `touch` marks an open
+//! conversation, so that its timelines read the store again.
 
 use std::cmp::Ordering;
 
@@ -44,6 +47,7 @@ pub(super) enum Source {
 
 impl Engine {
     /// Applies a new entry of a timeline, and stores it if it is wanted.
+    /// It is wanted if the conversation is open, or if a span has the entry or the one before it.
     pub(super) fn apply_entry(&mut self, entry: v1::Message, is_wanted: bool) -> Result<()> {
         let (id, seq) = (entry.conversation_id.clone(), entry.seq);
         self.entry_exists(&id, seq);
@@ -159,6 +163,7 @@ impl Engine {
             }
             // No revision reports a repair, so the next check replaces the messages.
             let mut record = self.store.timeline(id)?;
+            // `inbox_skips` records the last replacement, and `None` forces another one.
             record.inbox_skips = None;
             self.store.save_timeline(id, record)?;
         }
@@ -235,6 +240,7 @@ impl Engine {
     pub(super) fn advance_pruning(&mut self) -> Result<()> {
         if self.pruning.messages_left == 0 && self.pruning.after.is_none() {
             self.pruning.messages_left = PRUNING_INTERVAL_MESSAGES;
+            // The empty id precedes all others, so the pass begins with the first conversation.
             self.pruning.after = Some(String::new());
         }
         for _ in 0..PRUNED_PER_TURN {

@@ -7,6 +7,10 @@
 //!
 //! The thread in `worker.rs` drives the turns. A command is a call of the app, and a view is a live
 //! list that the app shows. Without a network and a clock, tests can replay any order of events.
+//!
+//! A failed turn is not undone in memory, so the worker then closes the chat. The exception is
+//! `STORE_LOCKED`, with which the turn has not begun.
+//!
 //! Each module below adds the methods of one topic to [`Engine`].
 
 mod change;
@@ -66,7 +70,8 @@ use crate::updates::Publisher;
 
 /// Rows or items by which a window grows.
 const PAGE_SIZE: usize = 50;
-/// Minimum time between two changes of the views that no command has caused.
+/// Minimum time between two changes of the views that no command has caused. It is one frame
+/// of a screen at 60 Hz.
 const REFRESH_INTERVAL_MS: u64 = 16;
 
 /// Identifies an open view.
@@ -105,7 +110,8 @@ pub(crate) struct Engine {
     /// The state of the session, the task that keeps a stream to the cluster.
     link: Link,
     link_retry: Retry,
-    /// Whether the store is released between turns.
+    /// Whether the app has suspended the chat. It then has no session, and releases the store
+    /// between turns, so that another process can use it.
     is_suspended: bool,
     status: Status,
     /// Dropped after the status `Closed`.
@@ -118,6 +124,7 @@ pub(crate) struct Engine {
     list_sync: ListSync,
     lists: HashMap<ViewId, ListView>,
     feeds: BTreeMap<ViewId, FeedView>,
+    /// The last entry of each broadcast. A broadcast is in no list until the user reads it.
     broadcasts: Publisher<v1::TimelineHead, ()>,
     /// The conversations on which the app has a timeline.
     conversations: BTreeMap<String, OpenConversation>,
@@ -183,6 +190,7 @@ impl Engine {
         self.store.open()?;
         self.account = self.store.account()?;
         // The other process has seen a restore of the cluster, so the views' positions are invalid.
+        // The history generation changes whenever the data of the cluster may have been rewound.
         if self.account.history_generation != self.saved_account.history_generation {
             self.reset_positions();
         }

@@ -31,7 +31,8 @@ use crate::store::{Action, OutboxEntry, Outgoing, Preview, Stored, StoredRow};
 const ID_PREFIX_LENGTH: usize = 16;
 /// The SDK's thumbnails fill a content only up to this size, which leaves room for an edit.
 const WITH_THUMBNAILS_BYTES_MAX: usize = CONTENT_BYTES_MAX / 2;
-/// The room in a content for the addresses of 30 pictures and of their small versions.
+/// The room in a content for the addresses of 30 pictures, the most that a message can have, and of
+/// their small versions. The addresses are known only after the uploads.
 const ADDRESSES_BYTES_MAX: usize = 4_096;
 
 /// An outbox entry with the state of its attempts, which is not stored.
@@ -51,7 +52,8 @@ pub(super) struct Pending {
     /// Set after `RETRY_TOO_OLD`, when the cluster can no longer detect a duplicate. The engine
     /// then searches the conversation for the message, and has not found it through this `seq`.
     pub(super) searched_seq: Option<u64>,
-    /// Whether the cluster has reported the user's state during the attempt.
+    /// Whether the cluster has reported the user's state during the attempt. That state may be
+    /// newer than this entry, so a confirmed draft then does not overwrite it.
     pub(super) is_state_replaced: bool,
 }
 
@@ -192,6 +194,7 @@ impl Engine {
                 expiry: message.expiry,
                 first_attempt_ms: 0,
             },
+            // If an attempt stores the message, it is after this `seq`. 0 excludes nothing.
             after_seq: 0,
             files: files
                 .iter()
@@ -273,6 +276,7 @@ impl Engine {
             change::is_state(&action) && is_same_kind && !self.is_in_flight(*position)
         });
         let replaced: Vec<_> = replaced.map(|(position, _)| position).collect();
+        // Add before removing, so that a failure leaves the older value in the outbox.
         self.add_entry(&id, action)?;
         self.show_error(&id, None);
         (replaced.into_iter()).try_for_each(|position| self.remove_entry(position))
@@ -543,6 +547,7 @@ impl Engine {
 
     /// Returns the user's state of a conversation, also if it has no row yet.
     pub(super) fn own_state(&self, id: &str) -> Result<v1::ConversationState> {
+        // The 0 says that the empty row has the effects of no inbox entry.
         let row = self.store.row(id)?.unwrap_or_else(|| {
             let conversation_id = id.to_owned();
             StoredRow::new(

@@ -29,6 +29,7 @@ const STOP_INTERVAL_MS: u64 = 1_000;
 /// Maximum number of partial items. Further messages show when they are finished.
 const PARTIALS_MAX: usize = 20;
 /// Maximum number of finished messages that keep the id of their partial item.
+/// Beyond it, the oldest gets its ordinary id, and an app that still shows it redraws the line.
 const FINISHED_MAX: usize = 1_000;
 
 #[derive(Default)]
@@ -38,6 +39,7 @@ struct Partial {
     client_message_id: String,
     /// In UTF-16 code units, which offsets count.
     text: Vec<u16>,
+    /// What the sender is doing, from its last piece.
     status: String,
     markdown: bool,
     state: PartialState,
@@ -60,6 +62,8 @@ impl Partial {
             return;
         };
         let units = Vec::from_iter(piece.text.encode_utf16());
+
+        // A piece that differs from the known text replaces all text from its offset on.
         if !known.starts_with(&units) {
             self.text.truncate(offset);
             self.text.extend(units);
@@ -75,6 +79,7 @@ impl Partial {
 
     /// Returns the event that asks the sender to stop, if it is due. It is repeated, because a node or a
     /// new leader may have lost the last one.
+    /// No timer repeats it: each further piece does, since it shows that the sender still writes.
     fn due_stop(&mut self, conversation: &str, clock: &Clock) -> Option<Effect> {
         if self.state != PartialState::Stopping || clock.now.uptime_ms < self.stop_due_ms {
             return None;
@@ -89,6 +94,7 @@ impl Partial {
     /// Whether it is interrupted, and its sender has written again or may have done so before the
     /// window's start.
     fn is_outdated(&self, items: &[Arc<TimelineItem>], has_older: bool) -> bool {
+        // An unsent item has no seq, and `None` is less than any seq. So it is never later.
         let is_later = |item: &Arc<TimelineItem>| item.seq > Some(self.after_seq);
         let mut of_sender = items.iter().filter(|item| item.sender.id == self.sender);
         self.state == PartialState::Interrupted

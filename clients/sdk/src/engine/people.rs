@@ -57,7 +57,7 @@ pub(super) struct People {
     /// The uptimes of that read, and of the next one.
     senders_read_ms: Option<u64>,
     senders_due_ms: Option<u64>,
-    /// Shown profiles that were fetched before this time of day are fetched again.
+    /// Shown profiles that were fetched before this Unix time are fetched again.
     outdated_before_ms: i64,
 }
 
@@ -93,6 +93,7 @@ impl People {
         } else {
             SENDERS_INTERVAL_MS
         };
+        // One request reads all senders, so the earliest time counts.
         let due_ms = self.senders_read_ms.map_or(0, |at_ms| at_ms + wait_ms);
         self.senders_due_ms = Some(due_ms.min(self.senders_due_ms.unwrap_or(u64::MAX)));
     }
@@ -257,6 +258,7 @@ impl Engine {
     /// Stores a profile, and updates the views and the direct conversation that show it.
     pub(super) fn save_profile(&mut self, profile: v1::Profile) -> Result<()> {
         let known = self.store.profile(&profile.user_id)?;
+        // Only a changed profile makes the conversation lists read the store again.
         if known.map_or(0, |(known, _)| known.changed_at_ms) != profile.changed_at_ms {
             self.touch_all();
         }
@@ -282,6 +284,9 @@ impl Engine {
             return;
         }
         self.advance_watch();
+
+        // A user stays in `wanted_profiles` until the answer is stored, so a second request would
+        // repeat the first.
         if self.is_waiting_for(|purpose| matches!(purpose, Purpose::Profiles(_))) {
             return;
         }

@@ -59,7 +59,7 @@ impl<'a> Expiry<'a> {
         }
     }
 
-    /// Returns when the first noted message expires, and asks for a turn then.
+    /// Returns when the first noted message expires, and lets the engine's loop wake up then.
     pub(super) fn next_ms(&self) -> Option<i64> {
         self.next_unix_ms.inspect(|at_ms| {
             // Only the side effect matters: a test of a future time sets the engine's timer.
@@ -102,6 +102,7 @@ pub(crate) fn row(summary: v1::ConversationSummary) -> ConversationRow {
     }
 }
 
+/// `user` is the id of the signed-in user. Only a sent message has a `seq`; the cluster assigns it.
 pub(crate) fn item(
     id: String,
     message: v1::Message,
@@ -132,6 +133,7 @@ pub(crate) fn item(
         edited: content.is_some() && message.edited_at_ms != 0,
         reactions: reactions.collect(),
         delivery,
+        // A message has neither local files nor a partial text. A caller that has them sets them.
         local_paths: Vec::new(),
         partial: None,
         message,

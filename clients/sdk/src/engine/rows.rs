@@ -14,7 +14,8 @@
 //!
 //! The inbox is the user's numbered list of all that is new. Its head is its last entry, and the
 //! cursor is the last entry that this device has applied. The messages of a large group are in no
-//! inbox. A hidden row is one that the user has left, or has hidden until the next message.
+//! inbox. A hidden row is one that the user has left, or has hidden until the next message. A live
+//! message is a copy that the stream brings before its inbox entry.
 
 use carillon_proto::backoff::Backoff;
 use carillon_proto::v1;
@@ -305,6 +306,7 @@ impl Engine {
             }
         }
 
+        // An unconfirmed state in the outbox, such as a draft, must not overwrite this row later.
         self.state_replaced(id);
         self.save_row(row)?;
         Ok(true)
@@ -317,6 +319,8 @@ impl Engine {
         if !row.state.hidden {
             self.entry_exists(&id, row.state.last_seq);
         }
+        // This feeds the queue of incoming messages. Once the list is complete, a row that appears
+        // counts as a new conversation.
         self.follow_row(&row, self.account.is_list_complete)?;
 
         // The unread total includes the user's unsent read position. The stored row does not.

@@ -31,7 +31,8 @@ use crate::store::{Action, OutboxEntry, Outgoing, Span, Stored};
 const ATTEMPTS_MAX: usize = 16;
 /// Those of them that are uploads.
 const UPLOADS_MAX: usize = 3;
-/// How often a file is uploaded again after `MEDIA_NOT_FOUND`.
+/// How often a file is uploaded again after `MEDIA_NOT_FOUND`, which says that the cluster has lost
+/// it. After that the message is rejected.
 const LOST_UPLOADS_MAX: u32 = 2;
 /// The failed uploads in a row that reject a message, so that later ones can go.
 const FAILED_UPLOADS_MAX: u32 = 4;
@@ -46,6 +47,7 @@ impl Engine {
         }
         self.drop_watchers_read_positions()?;
 
+        // `remove_entry` cancels the call of its entry, so each call in flight has an entry.
         let is_upload = |position: &u64| {
             self.outbox[position]
                 .outgoing()
@@ -81,6 +83,7 @@ impl Engine {
                 .outgoing()
                 .is_some_and(|outgoing| outgoing.rejection.is_some());
             let waits_for_row = self.waits_for_row(&pending.entry)?;
+            // `is_local` marks a draft that the cluster does not take, such as a too long one.
             // `insert` comes last: it takes the queue for this entry, or finds that an earlier one
             // has it.
             if is_rejected || pending.is_local || waits_for_row || !busy.insert(queue_of(position))
@@ -182,6 +185,8 @@ impl Engine {
         Ok(())
     }
 
+    /// Returns the entries whose attempts continue when the stream is lost. The session repeats
+    /// sends, and uploads do not use the stream.
     pub(super) fn message_positions(&self) -> HashSet<u64> {
         let messages = self
             .outbox
@@ -211,6 +216,7 @@ impl Engine {
 
     /// Handles the result of an attempt for the entry at `position`.
     pub(super) fn attempt_ended(&mut self, position: u64, result: Result<Response>) -> Result<()> {
+        // The next upload starts at 0 bytes, whether this attempt has succeeded or not.
         self.upload_progressed(position, 0);
         let Some(pending) = self.outbox.get_mut(&position) else {
             return Ok(());
@@ -226,6 +232,7 @@ impl Engine {
 
         match (response, &entry.action) {
             (Response::Uploaded { url }, _) => self.update_outgoing(position, |outgoing| {
+                // Files are uploaded in order, so the first empty address is that of this upload.
                 if let Some(next) = urls_of(outgoing).find(|known| known.is_empty()) {
                     *next = url;
                 }
@@ -430,6 +437,7 @@ impl Engine {
         let mut messages = page.messages.into_iter();
         if let Some(found) = messages.find(|message| self.item_id_of(message) == Some(item_id)) {
             self.entry_exists(id, found.seq);
+            // `merge_message` recognises the user's own message, and removes its outbox entry.
             return self.merge_message(id, found, Source::Entry);
         }
 

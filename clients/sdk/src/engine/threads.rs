@@ -72,6 +72,8 @@ impl Engine {
 }
 
 /// Whether a message is deleted. An unavailable one only looks so.
+/// The cluster sends that placeholder while its store of old messages cannot return the message. It
+/// must not win over a real copy.
 fn is_gone(message: &v1::Message) -> bool {
     let reason = message.deletion().map(v1::Deletion::reason);
     reason.is_some_and(|reason| reason != v1::deletion::Reason::Unavailable)

@@ -8,6 +8,10 @@
 //! message of this device keeps the id from the outbox, the queue of unsent writes. Other messages
 //! are named `#seq`. A window that `follows` is at the newest messages, and only such a window
 //! shows unsent ones. A partial item is a message that a bot is still writing.
+//!
+//! The *uptime* is the time since the chat was opened, in milliseconds. A *revision* numbers the
+//! changes of a conversation's messages, such as edits and reactions. A *row* is a conversation in
+//! the user's list.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -433,7 +437,8 @@ impl Engine {
             }
         }
 
-        // The items without a position come last. Their ids sort in the order of writing.
+        // The items without a position come last. Their ids sort in the order of writing, because
+        // they contain the outbox position with a fixed width.
         let sent = items.partition_point(|item| item.seq.is_some());
         items[sent..].sort_by(|one, other| one.id.cmp(&other.id));
         Ok(items)
@@ -447,6 +452,7 @@ impl Engine {
         outgoing: &Outgoing,
         users: &mut Users,
     ) -> Result<TimelineItem> {
+        // The `seq` is 0 until the cluster has stored the message.
         let message = self.message_of(outgoing, 0, pending.entry.written_at_ms);
         let (item_id, sender) = (
             message.client_message_id.clone(),

@@ -49,7 +49,8 @@ pub(super) struct History<'a> {
     /// The first entry that the user can see; at least 1.
     pub(super) first_seq: u64,
     pub(super) last_seq: u64,
-    /// The largest gap at the end that is filled. After a larger one the window jumps.
+    /// The largest gap at the end that is filled. After a larger one the window jumps. The gap
+    /// is the positions between the window's span and `last_seq`, the end of the conversation.
     pub(super) gap_max: u64,
 }
 
@@ -75,7 +76,8 @@ pub(super) struct Window {
     pub(super) has_older: bool,
     /// The jump that waits for messages.
     target: Option<Target>,
-    /// The numbers of items by which the window must still grow.
+    /// The numbers of items by which the window must still grow. A scroll sets them and does not
+    /// add, so repeated scrolls before a page arrives count once.
     older: usize,
     newer: usize,
 }
@@ -170,6 +172,7 @@ impl Window {
         )?;
         // Older messages are in the cluster before the span, or in the span before the range.
         self.has_older = span.from > history.first_seq || !stored.is_empty();
+        // Only one page is returned. A later `settle` names the others, because their wishes stay.
         Ok(target_page.or(newer_page).or(older_page))
     }
 

@@ -3,6 +3,9 @@
 //! `define` below turns each row into a method of [`Chat`]. `clients/ffi` passes its own macro,
 //! which exports the same methods to Kotlin, Swift and Python. Its types differ, so a row names
 //! only the kind of each argument, such as `text`.
+//!
+//! In the table, `id` is always that of a conversation, and `seq` is a message's position in it. A
+//! new kind of argument must be added to `argument` here, and to `clients/ffi`.
 
 use carillon_proto::v1;
 

@@ -1,7 +1,8 @@
 //! The lists that the cluster has. They are not stored, and do not update themselves.
 //!
 //! Each method reads one page. Where the cluster returns only the ids of users, a second call adds
-//! their names and pictures.
+//! their names and pictures. An `id` may be short, such as `@bob` for the direct conversation with
+//! Bob; `full_id` expands it.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -38,7 +39,7 @@ impl<T> Page<T> {
     }
 }
 
-/// Makes a call for a page, with the default size.
+/// Makes a call for a page. The size 0 selects the cluster's default, which [`Page`] promises.
 macro_rules! list {
     ($chat:ident, $request:ident, $token:ident $(, $field:ident $(: $value:expr)?)*) => {
         $chat.call(v1::$request { page_size: 0, page_token: $token.to_owned(), $($field $(: $value)?),* }).await?
@@ -107,6 +108,7 @@ impl Chat {
         let page: Page<v1::Message> = Page::new(messages.collect(), page.next_page_token);
         let page = self.with_users(page, |one| &one.sender_id).await?;
         Ok(page.map(|(sender, message)| {
+            // A timeline gives the same id to a message that has no other one.
             let item_id = format!("#{}", message.seq);
             render::item(item_id, message, sender, self.user(), Delivery::Sent)
         }))
@@ -149,6 +151,7 @@ impl Chat {
     }
 
     /// Adds to each item the user whom `id_of` names.
+    /// `GetProfiles` takes 1 to 100 users, so one call covers a page, and none is made without ids.
     async fn with_users<T>(
         &self,
         page: Page<T>,

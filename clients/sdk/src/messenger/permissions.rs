@@ -19,6 +19,8 @@ use crate::chat::Chat;
 use crate::error::Result;
 
 /// The pages of members, or of blocked users, that one call reads.
+/// More pages find more admins and blocks, and each costs a round trip. An admin who is not found
+/// counts as a member.
 const PAGES_MAX: usize = 4;
 /// The kinds of conversations whose admins manage the members.
 const GROUP_KINDS: &[Kind] = &[Kind::Group, Kind::Channel, Kind::Room, Kind::SupportTeam];
@@ -194,6 +196,7 @@ impl Permissions {
         let muted_until_ms = member
             .map(|member| member.muted_until_ms)
             .filter(|until_ms| *until_ms > now_ms());
+        // In a broadcast and in posts, a user without a role only reads. An author is the owner.
         let is_reader = facts.is(&[Kind::Broadcast, Kind::Posts]) && rank == 0;
         let may_write = if facts.is_thread {
             facts.may_reply_in_threads()
@@ -374,6 +377,7 @@ impl Chat {
             facts.conversation.kind = Kind::from_str_name(&kind).map_or(0, i32::from);
             let names: Vec<&str> = names.split(',').collect();
             let is_reserved = server.reserved_kinds.contains(&facts.conversation.kind);
+            // A direct conversation with oneself has a user's notes, and needs no backend to begin.
             let is_notes = names == [user, user];
             facts.awaits_backend = is_new && is_reserved && !is_notes;
             is_member |= prefix == "broadcast" || names.contains(&user);

@@ -141,6 +141,8 @@ impl Cluster {
         }
     }
 
+    /// Calls with a new idempotency key. The key gets its value at the first attempt, and its
+    /// clones share that, so a repetition with a new token takes effect once.
     pub(crate) async fn call<R: ChatRequest>(&self, request: R) -> Result<R::Response> {
         self.call_with_key(request, IdempotencyKey::default()).await
     }

@@ -3,7 +3,8 @@
 //! The engine has the chat's state, but no network. An effect is an order from it, such as a
 //! request. Each request runs as a task, and its result returns to the engine as an input. Dropping
 //! the task's handle cancels it. A session is a `carillon_client::Client`, which keeps a stream
-//! open and reconnects until it ends.
+//! open and reconnects until it ends. A *frame* is a request on that stream, as opposed to a call.
+//! A *turn* is the engine's handling of inputs.
 
 mod cluster;
 mod registration;
@@ -93,6 +94,8 @@ impl Network {
                 inbox_cursor,
                 history_generation,
             } => {
+                // `client` can be set only once, so a `Disconnect` must have come since the last
+                // session. The cursor is only in memory, because the engine stores it.
                 let cursor = MemoryCursor::in_generation(history_generation, inbox_cursor);
                 let task = self.runtime.spawn(async move {
                     let error = match context.run_session(session, cursor).await {
@@ -183,6 +186,7 @@ impl Context {
             // The cluster's data was rewound, as by a restore, so old positions may name other
             // messages.
             let is_last = matches!(event, Event::HistoryChanged { .. });
+            // The permit limits the events that wait for the engine.
             let permit = permits.clone().acquire_owned().await.ok();
             (self.deliver)(Input::Event(session, Box::new(event)), permit);
             if is_last {

@@ -88,6 +88,7 @@ impl Registration {
     pub(crate) fn change(&self, write: impl FnOnce(&PushFiles) -> Result<()>) -> Result<u64> {
         write(&self.files)?;
         self.changes.send_modify(|changes| *changes += 1);
+        // A concurrent change may have raised the number again. Its attempt also covers this one.
         Ok(*self.changes.borrow())
     }
 
@@ -99,7 +100,8 @@ impl Registration {
         self.status()
     }
 
-    /// Runs until it is dropped. The first stream after each start repeats the registration.
+    /// Runs until it is dropped. The first stream after each start repeats the registration,
+    /// because a stored request starts as `Pending`.
     pub(crate) async fn run(
         self: Arc<Self>,
         cluster: Arc<Cluster>,
@@ -162,6 +164,8 @@ impl Registration {
             }
             _ => {}
         }
+        // The app may have stored a new target during the call. `confirm_deletion` then keeps it,
+        // and its change causes another attempt.
         self.with_files(PushFiles::confirm_deletion).await?;
         Ok(PushStatus::Absent)
     }

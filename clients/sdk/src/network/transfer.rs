@@ -129,8 +129,10 @@ pub(super) async fn upload(
     Err(upload_error(cluster, stalled("upload"), false).await)
 }
 
-/// Returns `UPLOAD_FAILED` if the cluster responds. Otherwise the device is offline, and the
-/// upload waits.
+/// Turns a transient `cause` into `UPLOAD_FAILED` if the cluster responds, because then only the
+/// object store is unreachable. Otherwise it returns `cause`: an offline device retries without
+/// limit.
+///
 /// The outbox retries `UPLOAD_FAILED` a few times if `is_transient`, and else rejects the message
 /// at once. A stall is not transient: each further attempt would hold up later messages for a
 /// minute.

@@ -36,7 +36,8 @@ impl Key {
         })
     }
 
-    /// Reads a key at the start of `bytes`. Also returns the rest.
+    /// Reads a key at the start of `bytes`. Also returns the rest: in the key file, that is the id
+    /// of the key's user.
     pub(super) fn parse(bytes: &[u8]) -> Option<(Self, &[u8])> {
         let (own, rest) = bytes.split_at_checked(KEY_BYTES)?;
         let private = PrivateKey::from_private_key(&ECDH_P256, &own[..PRIVATE_KEY_BYTES]).ok()?;
@@ -70,6 +71,7 @@ impl Key {
         let text = cipher
             .open_in_place(nonce, Aad::empty(), &mut record)
             .ok()?;
+        // The plain record is the text, `LAST_RECORD`, and any number of zeros as padding.
         let end = text.iter().rposition(|byte| *byte != 0)?;
         (text[end] == LAST_RECORD).then(|| text[..end].to_vec())
     }

@@ -31,10 +31,12 @@ const KEY_FILE: &str = "push-key";
 const TARGET_FILE: &str = "push-target";
 /// The times of the last notifications.
 const TIMES_FILE: &str = "push-times";
-/// A file that is being written.
+/// A file that is being written. All writes share it, so they must hold `writing`.
 const NEW_FILE: &str = "push-new";
 pub(crate) const FILE_NAMES: [&str; 4] = [KEY_FILE, TARGET_FILE, TIMES_FILE, NEW_FILE];
 
+/// Copies of the node's limits, `TOKEN_BYTES_MAX` and `APP_ID_BYTES_MAX`. The request is sent
+/// later, so only a check here can fail the app's call.
 const ADDRESS_BYTES_MAX: usize = 2_048;
 const APP_ID_BYTES_MAX: usize = 255;
 

@@ -88,6 +88,7 @@ impl Times {
     /// Records a notification. Returns the previous `seq` or 0; none if the name has a later time.
     fn advance(&mut self, name: String, at_ms: i64, seq: u64) -> Option<u64> {
         let (last_ms, last_seq) = self.0.get(&name).copied().unwrap_or_default();
+        // An equal time passes. The caller recognizes a repeated message by its `seq`.
         if last_ms > at_ms {
             return None;
         }

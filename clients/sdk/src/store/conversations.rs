@@ -56,6 +56,8 @@ impl Store {
         let unread = if row.state.hidden { 0 } else { unread };
         let (pinned, inbox_seq) = (row.state.pinned, row.inbox_seq);
         let summary = row.into_summary();
+        // The values follow the order of the table's columns. The trigger of the total needs an
+        // update here: see `unread_total`.
         self.execute(
             "INSERT INTO conversation VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7) ON CONFLICT DO UPDATE SET
                 archived = ?2, pinned = ?3, active_at_ms = ?4, unread = ?5, inbox_seq = ?6,

@@ -36,7 +36,8 @@ impl Store {
         Ok(value.unwrap_or(false))
     }
 
-    /// Records that the app has asked for incoming messages. Returns the ids of all rows.
+    /// Records that the app has asked for incoming messages. Returns the ids of all stored
+    /// conversations.
     pub(crate) fn start_incoming(&self) -> Result<Vec<String>> {
         self.execute("UPDATE account SET has_incoming = 1", [])?;
         self.all("SELECT id FROM conversation", [], |row| row.get(0))
@@ -88,6 +89,7 @@ impl Store {
 
     pub(crate) fn save_incoming_cursor(&self, id: &str, cursor: IncomingCursor) -> Result<()> {
         self.execute(
+            // The values must be in the order of the table's columns.
             "REPLACE INTO incoming_cursor VALUES (?, ?, ?, ?, ?, ?)",
             params![
                 id,
@@ -100,7 +102,8 @@ impl Store {
         )
     }
 
-    /// Returns the first conversations after `id` of which the queue may lack messages.
+    /// Returns the first conversations after `id` of which the queue may lack messages. A cursor
+    /// without a `seq` counts only if it has `unread`, because no comparison with NULL is true.
     pub(crate) fn incoming_behind(&self, id: &str, limit: usize) -> Result<Vec<String>> {
         // The condition must match that of the partial index, which has only the cursors that are
         // behind.

@@ -124,6 +124,9 @@ impl Store {
         if span.from > span.to {
             return Ok(());
         }
+
+        // Only the spans at the two neighbouring positions can extend the range. All spans that
+        // start within the joined range then also end in it, so one row replaces them.
         let before = self.span_at(id, span.from.saturating_sub(1))?;
         let from = before.map_or(span.from, |before| before.from);
         let to = (self.span_at(id, span.to + 1)?).map_or(span.to, |after| after.to);
@@ -134,6 +137,7 @@ impl Store {
 
     /// Deletes the messages through `seq`, and cuts the spans to start after it.
     pub(crate) fn delete_through(&self, id: &str, seq: u64) -> Result<()> {
+        // The deletion below may remove this span as a whole, so its remainder is added again.
         let rest = self.span_at(id, seq + 1)?;
         let delete = "DELETE FROM message WHERE conversation = ? AND seq <= ?";
         self.execute(delete, params![id, seq])?;

@@ -32,11 +32,12 @@ pub(crate) struct Account {
     pub(crate) device: String,
     /// The last inbox entry that is applied or skipped. `None` before the first login.
     pub(crate) inbox_cursor: Option<u64>,
-    /// The rows have all changes through this token of the list.
+    /// The stored conversation list has all changes through this token.
     pub(crate) change_token: String,
     /// Whether all pages of the list were read once.
     pub(crate) is_list_complete: bool,
-    /// How often the device has missed inbox entries.
+    /// How often the device has missed inbox entries. Only the inbox reports a hidden message. So
+    /// a timeline that has stored another number reads its messages again.
     pub(crate) inbox_skips: u64,
     /// How far the cluster's clock was ahead of the device's at the last connection.
     pub(crate) clock_offset_ms: i64,
@@ -170,6 +171,7 @@ impl Store {
         account.ok_or_else(|| Error::store("it has no account"))
     }
 
+    /// Stores all fields except `device`.
     pub(crate) fn save_account(&self, account: &Account) -> Result<()> {
         self.execute(
             "UPDATE account SET inbox_cursor = ?, change_token = ?, is_list_complete = ?,
@@ -186,6 +188,7 @@ impl Store {
     }
 
     /// Deletes all that came from the cluster. The outbox and the incoming messages stay.
+    /// Incoming messages are those that wait for the app's handler, as in a bot.
     /// The cursors of the incoming messages start again, but keep the time of their last message.
     /// So a bot does not get the same messages twice.
     pub(crate) fn clear(&self) -> Result<()> {

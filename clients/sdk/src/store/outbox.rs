@@ -57,6 +57,9 @@ pub(crate) struct Preview {
 
 impl Preview {
     /// Returns its word in the column `text`. The other words are names of files, without commas.
+    ///
+    /// Nothing is escaped. The SDK generates the names, as hexadecimal digits, and chooses the
+    /// type. The address is last, so it may contain commas, but no field may contain whitespace.
     fn to_word(&self) -> String {
         let Self { index, name, media } = self;
         format!(
@@ -145,6 +148,7 @@ impl Store {
 
     /// Returns the largest position that an entry ever had.
     pub(crate) fn last_position(&self) -> Result<u64> {
+        // SQLite keeps this counter for `AUTOINCREMENT`. Its `seq` is unrelated to the outbox's.
         let select = "SELECT seq FROM sqlite_sequence WHERE name = 'outbox'";
         Ok(self.first(select, [], |row| row.get(0))?.unwrap_or(0))
     }

@@ -115,7 +115,8 @@ pub struct Cluster {
 const SYSTEM_CAS: &str = "system";
 
 impl Cluster {
-    /// A cluster with an address and credentials that a command has determined.
+    /// A cluster with an address and credentials that a command has determined, such as a port
+    /// forward into Kubernetes. They are used unchanged, so the caller adds `--reason` to them.
     pub fn found(endpoint: String, credentials: Credentials) -> Self {
         Self {
             endpoints: vec![endpoint],
@@ -174,6 +175,7 @@ impl Cluster {
             Some(pem) => Credentials::default().ca(pem),
             None => Credentials::default(),
         };
+        // `--ca` replaces `ca_certificate`: credentials have only one source of trust.
         if let Some(ca) = &self.ca {
             credentials = if ca.as_os_str() == SYSTEM_CAS {
                 credentials.system_cas()

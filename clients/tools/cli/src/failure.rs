@@ -118,6 +118,7 @@ pub fn is_closed_pipe(error: &anyhow::Error) -> bool {
 
 /// Returns what the user can do: the advice of the command, else the usual one for the client's error.
 fn advice_on(error: &anyhow::Error) -> Option<String> {
+    // `anyhow` also searches the contexts and the cause, so the advice may be at any depth.
     if let Some(advised) = error.downcast_ref::<ErrorWithAdvice>() {
         return Some(advised.advice.clone());
     }

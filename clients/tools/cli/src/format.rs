@@ -20,7 +20,8 @@ pub fn is_control(c: char) -> bool {
         || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Replaces all control characters that a terminal would interpret. Newlines stay.
+/// Replaces all control characters that a terminal would interpret. Newlines stay, so a caller that
+/// needs one line must remove them.
 pub fn printable(text: &str) -> String {
     text.chars()
         .map(|c| match c {

@@ -11,6 +11,8 @@ use serde_json::Value;
 
 use crate::arguments::Output;
 
+/// Writes a line to stdout. It escapes nothing, so pass texts of users through
+/// `format::printable` first.
 pub fn line(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_bytes())?;

@@ -128,6 +128,8 @@ pub fn fit(content: &mut v1::Content) -> bool {
         let is_within = |style: &v1::TextStyle| style.start.saturating_add(style.length) <= end;
         content.styles.retain(is_within);
     }
+
+    // A cut text changes no count, so the encoded size is compared, too.
     before != (counts(content), content.encoded_len())
 }
 

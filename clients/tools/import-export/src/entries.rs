@@ -252,6 +252,8 @@ impl<R: BufRead> Scanner<R> {
     /// Skips separators, and returns the next byte without consuming it. Commas and colons count as
     /// white space, so a missing or extra one does no harm.
     pub fn peek(&mut self) -> Option<u8> {
+        // The bytes of a byte order mark are skipped one by one, so a buffer may end inside it. No
+        // JSON value begins with one of them.
         let is_separator = |byte: &u8| {
             matches!(byte, b' ' | b'\t' | b'\r' | b'\n' | b',' | b':')
                 || BYTE_ORDER_MARK.contains(byte)
@@ -358,6 +360,7 @@ struct ValueScan {
     /// The number of open lists and objects.
     depth: u64,
     is_in_string: bool,
+    /// The last byte was a backslash that escapes the next one.
     is_escaped: bool,
     /// The string so far has only commas and spaces.
     is_blank: bool,

@@ -14,9 +14,10 @@ use std::io::{self, BufWriter, IntoInnerError, Write as _};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 
-/// Number of records that are sorted in memory at a time.
+/// Number of records that are sorted in memory at a time. That takes 512 KiB for each word.
 const RUN_RECORDS_MAX: usize = 1 << 16;
-/// Number of records that are read from each run at a time.
+/// Number of records that are read from each run at a time. All runs merge in one pass, each with
+/// such a buffer. So a larger number saves reads, but costs memory for each run.
 const MERGED_RECORDS_MAX: u64 = 64;
 const WORD_BYTES: usize = size_of::<u64>();
 
@@ -90,6 +91,7 @@ impl<const WORDS: usize> Records<WORDS> {
     }
 
     /// Returns a record that starts with `key`, and its position. The records must be sorted.
+    /// If several records match, it returns any of them. `key` has at most `WORDS` words.
     pub fn find(&self, key: &[u64]) -> io::Result<Option<(u64, [u64; WORDS])>> {
         let (mut low, mut high) = (0, self.count);
         while low < high {

@@ -65,7 +65,9 @@ fn valid_or_similar(text: &str, is_valid: bool) -> String {
     }
 }
 
-/// Returns an id that resembles `text`, differs for each text, and is valid for all kinds.
+/// Returns an id that resembles `text`, and is valid for all kinds. The replaced and cut letters
+/// can make two texts equal, so a hash of the whole text keeps them apart. No code detects a
+/// collision of its 64 bits.
 pub(crate) fn similar_id(text: &str) -> String {
     let known = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     let letters = text

@@ -72,6 +72,7 @@ enum Line {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reply_to: Option<String>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
+        // The id of the message in whose thread this one is.
         root: Option<String>,
         content: Value,
         #[serde(default, skip_serializing_if = "Not::not")]
@@ -91,8 +92,10 @@ enum Line {
         #[serde(default, skip_serializing_if = "is_zero")]
         expires_after_read_s: u32,
         #[serde(default, skip_serializing_if = "Not::not")]
+        // The other user of a direct conversation must not see the message.
         withheld: bool,
     },
+    // One piece of a file: `data` has its bytes from `offset` on, in Base64.
     File {
         url: String,
         offset: u64,

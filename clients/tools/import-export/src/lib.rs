@@ -153,8 +153,9 @@ pub struct Conversation {
 }
 
 impl Conversation {
-    /// The member as whom an import creates it: the first one who may read all messages, or else
-    /// the owner. `members` must not be empty, which the sorter ensures.
+    /// The member as whom an import creates it. A creator is a member from the first entry on, so
+    /// this is the first one who may read all messages, or else the owner.
+    /// `members` must not be empty, which the sorter ensures.
     pub fn creator(&self) -> &String {
         let reads_all = |user: &&String| !self.joined_after_ms.contains_key(*user);
         self.members

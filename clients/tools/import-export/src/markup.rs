@@ -23,6 +23,7 @@ const TEXT_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
 /// Maximum size of an emphasized part, in bytes. It bounds the search for the closing marker.
 const EMPHASIS_BYTES_MAX: usize = 4_096;
 const FENCE: &str = "```";
+/// `&amp;` must be last: `unescaped` replaces in this order, and `&amp;lt;` must become `&lt;`.
 const ENTITIES: [(&str, &str); 3] = [("&lt;", "<"), ("&gt;", ">"), ("&amp;", "&")];
 
 /// A markup, with the names that its references need.
@@ -146,6 +147,9 @@ impl Converter<'_> {
             // A marker alone is no quote. In Slack it is still an entity.
             return self.reference(rest);
         }
+
+        // With a space as `previous`, a further marker starts no quote. So a line of markers
+        // cannot cause a deep recursion.
         self.convert(quoted, ' ');
         self.style_from(start, Style::Emphasis(Emphasis::Quote.into()));
         Some(line.len())

@@ -164,6 +164,8 @@ fn person(user: &Value, entry: &mut Entry<'_>) -> io::Result<()> {
             entry.sink.push(Item::Member {
                 conversation,
                 user: id.clone(),
+                // Carillon has no admins above a conversation. So those of the team and of the
+                // system become admins of each channel that they are in.
                 is_admin: has_role(channel, "channel_admin")
                     || has_role(team, "team_admin")
                     || has_role(user, "system_admin"),
@@ -357,6 +359,7 @@ fn thread(
 }
 
 /// Derives an id, because the format has none. The hash separates posts of the same millisecond.
+/// Its inputs and format must not change, or a repeated import would not find its messages.
 fn message_id(post: &Value) -> String {
     let (user, message, files) = (&post["user"], &post["message"], &post["attachments"]);
     let hash = xxh3_64(format!("{user} {message} {files}").as_bytes());

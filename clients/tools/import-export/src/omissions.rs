@@ -102,8 +102,8 @@ omissions! {
 }
 
 impl Omission {
-    /// Whether it is something that Carillon could hold, but that the import could not read or
-    /// store. The other kinds are expected in an intact export.
+    /// Whether the import could not read an entry, or could not store a whole message. The other
+    /// kinds do not fail an import, not even a rejected file or a member who was not added.
     pub fn is_failure(self) -> bool {
         matches!(
             self,

@@ -14,6 +14,7 @@ use serde_json::Value;
 /// Parses an entry that is not valid JSON. Returns `None` if no repair makes it valid.
 pub(crate) fn parse(entry: &[u8]) -> Option<Value> {
     let text = valid_escapes(&String::from_utf8_lossy(entry));
+    // `escaped_controls` finds strings by their quotes, so it runs after the quotes are repaired.
     let parse = |text: &str| serde_json::from_str(&escaped_controls(text)).ok();
     // Quoting values is the last resort. It assumes one field on each line, as Telegram writes.
     parse(&text).or_else(|| {

@@ -89,6 +89,7 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
             // The address has the form of an upload in a cluster. It links the file to its
             // messages, and the import replaces it after the upload.
             let url = format!("media:{:032x}", xxh3_128(id.as_bytes()));
+            // Only an intact file is recorded, so no message gets the address of a damaged one.
             if upload(&mut archive, (index, &path), &url, sink)? {
                 names.uploads.insert(id.to_owned(), url);
             }
@@ -98,6 +99,7 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
         each_entry(&mut archive, (index, &path), sink, |value, entry| {
             match role {
                 Role::Users => return person(&value, &mut names, entry),
+                // Only `Posts` gets here. The loop has handled the other two above.
                 Role::Upload | Role::Posts | Role::Other => {
                     return match folders.get(folder).map(String::as_str) {
                         Some(conversation) => message(&value, conversation, &mut names, entry),
@@ -232,6 +234,7 @@ fn upload<R: BufRead + Seek>(
         let Ok(length) = file.by_ref().take(PIECE_BYTES).read_to_end(&mut data) else {
             break;
         };
+        // A file whose size is a multiple of the piece size ends with an empty piece.
         let (url, is_last) = (url.to_owned(), (length as u64) < PIECE_BYTES);
         sink.push(Item::File(FilePiece {
             url,
@@ -271,6 +274,7 @@ fn person(person: &Value, names: &mut Names, entry: &mut Entry<'_>) -> io::Resul
     if has_any(["is_restricted", "is_ultra_restricted"]) && person["deleted"] != true {
         entry.omit_part(Omission::AccessLimit, &id);
     }
+    // The import does not keep contact details, and the report says so.
     if first_text([&profile["email"], &profile["phone"]]).is_some() {
         entry.omit_part(Omission::Account, &id);
     }

@@ -130,7 +130,8 @@ pub struct SortedExport {
     /// The encoded messages.
     pub(crate) spool: File,
     /// For each message: its conversation, the key of its id, its start in the spool, its time, and 1
-    /// if it is in a thread.
+    /// if it is in a thread. The sorter has dropped repeated ids, so a key occurs once in a
+    /// conversation.
     pub(crate) by_id: Records<6>,
     /// For each message: its conversation, its time, and its start and end in the spool.
     pub(crate) by_time: Records<4>,

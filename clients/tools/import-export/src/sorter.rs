@@ -66,6 +66,7 @@ pub struct ExportSorter<'a> {
 /// What is known of a conversation so far.
 #[derive(Default)]
 struct Collected {
+    /// Stands for the conversation in the sorted records.
     number: u64,
     description: Option<Conversation>,
     /// The members and admins that the description does not list.
@@ -280,6 +281,7 @@ impl<'a> ExportSorter<'a> {
         }
     }
 
+    /// Merges a user's state of a conversation. For each field, the last item that sets it wins.
     fn state(
         &mut self,
         conversation: &str,
@@ -387,6 +389,8 @@ impl<'a> ExportSorter<'a> {
         }
 
         let Range { start, end } = self.spool.append(&message.encode_to_vec())?;
+        // The records order messages by microseconds. The check against `TIME_MS_MAX` above keeps
+        // this from overflowing.
         let time = message.sent_at_ms as u64 * 1_000 + u64::from(message.fraction_us);
         if let Some([high, low]) = message.reply_to.as_deref().map(key) {
             self.replies.push([number, high, low, start, end, time])?;
@@ -397,7 +401,8 @@ impl<'a> ExportSorter<'a> {
             .push([number, high, low, start, end, time, root_high, root_low])
     }
 
-    /// Stores a piece. A file with a missing piece is not stored; the import counts the messages
+    /// Stores a piece. The pieces of a file must come in order, without those of another file
+    /// between them. A file with a missing piece is not stored; the import counts the messages
     /// that refer to it.
     fn file(&mut self, piece: FilePiece) -> io::Result<()> {
         let before = self.open_file.take();
@@ -520,6 +525,7 @@ impl Collected {
         let mut seen = HashSet::new();
         members.retain(|member| seen.insert(member.clone()));
         put_active_first(&mut members);
+        // `joined_after_ms` has the members who must not read the older messages.
         if !group.joined_after_ms.is_empty() {
             // If the owner joined late, the import acts as the first member who did not. That
             // member must be able to sign in, too, so all deactivated ones go last. The sort is
@@ -576,6 +582,8 @@ fn index_messages(
             } else if threaded.contains(&number) {
                 threads.parents.push([number, time, start, end])?;
             }
+            // `finish` finds the target of a reply in this index, and reads its start and time by
+            // their positions.
             by_id.push([number, high, low, start, time, u64::from(is_reply)])?;
             by_time.push([number, time, start, end])
         },

@@ -149,6 +149,7 @@ impl Outline {
                 continue;
             };
             scanner.seek(offset)?;
+            // A real id may be this large, too. Only a sender with the smaller id shows the offset.
             let ids = [id, id - OLD_USER_OFFSET].map(|id| id.to_string());
             while scanner.has_element(b']') {
                 let sender = sender(&scanner.value());
@@ -386,6 +387,7 @@ impl Converter {
                 Kind::Group
             },
             name: chat.name.clone(),
+            // The export has no lists of members.
             senders_are_members: true,
             settings: Some(Box::new(settings)),
             ..Conversation::default()
@@ -409,6 +411,7 @@ impl Converter {
                         text(&post["actor"]).unwrap_or_default(),
                         entry.sink,
                     )?;
+                    // The first member becomes the owner. The others are added separately.
                     chat.members = vec![creator];
                 }
             }

@@ -51,7 +51,9 @@ impl ThreadSorter {
     }
 
     /// Finds the root of each thread in `by_id`, and counts the missing ones. A record of `by_id`
-    /// has a message's conversation, key, start and time, and 1 if it is a reply.
+    /// has a message's conversation, key, start and time, and 1 if it is a reply. `by_id` must be
+    /// sorted. The threads are numbered in the order of their roots' keys, so `roots` and `replies`
+    /// come out sorted without a further sort.
     pub fn finish(
         self,
         spool: &File,

@@ -42,6 +42,8 @@ impl UserMap {
             if cells.iter().all(String::is_empty) || line.starts_with("sep=") {
                 continue;
             }
+            // Further columns are ignored. A heading is a row like any other, and is reported as
+            // invalid or unused.
             let [old, new, ..] = &cells[..] else {
                 invalid("expected OLD,NEW");
                 continue;
@@ -97,7 +99,8 @@ fn decoded(file: &[u8]) -> String {
     }
 }
 
-/// Splits a row at the first kind of separator that it has outside of quotes.
+/// Splits a row at one kind of separator outside of quotes: tabs if it has any, else commas, else
+/// semicolons. Each row decides for itself.
 fn cells(line: &str) -> Vec<String> {
     let mut rows = ['\t', ',', ';'].into_iter().map(|separator| {
         let mut is_quoted = false;

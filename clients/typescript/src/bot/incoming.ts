@@ -67,6 +67,8 @@ const queue = (records: Records, messages: contract.Message[]) =>
       const { conversation_id: id = "", seq = 0, content, sender_id } = message;
       if (seq <= ((await positionOf(records, id)) ?? 0)) continue;
       records.untyped.put(`k ${id}`, seq);
+
+      // Entries without content and the user's own messages only move the position.
       if (!content || sender_id === records.device.user) continue;
       progress.unacknowledged++;
       records.untyped.put(`j ${digits(++progress.last)}`, { number: progress.last, message });
@@ -130,6 +132,8 @@ class Reader {
   /** Queues the messages of the inbox from the iterator's cursor to its head. */
   async *#followInbox() {
     const { call, read, write, user } = this.#device;
+
+    // `head` is the inbox's end according to the last `Sync` of this call. The device's cursor may lag it.
     for (let head = 0; ;) {
       const [{ cursor, generation }, device] = await read(
         async records => [await progressOf(records), records.device] as const,
@@ -258,6 +262,8 @@ async function* readQueue({ read, write }: Device, after: number, hasEnded: () =
       });
     yield { message: queued.message, ack };
   }
+
+  // The limit is checked only after the queue is yielded, so the application can still acknowledge it all.
   if (hasEnded() || (await read(progressOf)).unacknowledged < UNACKNOWLEDGED_MAX) return after;
   const message = `cannot read further messages: ${UNACKNOWLEDGED_MAX} are not acknowledged; call \`ack\` for each`;
   throw new CarillonError("resource_exhausted", message, "TOO_MANY_UNACKNOWLEDGED");

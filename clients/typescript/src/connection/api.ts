@@ -58,7 +58,10 @@ export interface SendOptions extends contract.SendMessageRequest {
   retriesErrors?: boolean;
 }
 
-/** Holds the idempotency key of a change, for a caller that repeats it after a transient error. */
+/**
+ * Holds the idempotency key of a change, for a caller that repeats it after a transient error. Pass the same
+ * object to each attempt, so that the change takes effect only once.
+ */
 export type KeptKey = { key?: string | undefined };
 
 /** Makes a call. `generation` is the history generation to which a `seq` in the request belongs. */

@@ -166,6 +166,7 @@ export class Connection {
       this.#features.includes("mark_read_frame") && !isOtherGeneration(generation, this.#generation);
     let response: contract.MarkReadResponse | undefined, timer: Timer;
     if (mayUseFrame && this.sendFrame({ mark_read })) {
+      // `sendFrame` has just given the frame this request id.
       const id = this.#requests;
       response = await new Promise<typeof response>(resolve => {
         this.#readMarks.set(id, resolve);
@@ -297,6 +298,7 @@ export class Connection {
 
   #end(error: CarillonError) {
     if (this.isClosed) return;
+    // Acknowledge before the stream closes, or the cluster would miss the cursor that waits for its timer.
     this.#ackCursor();
     this.#endpoints.endError = error;
     this.#hangUp();
@@ -369,6 +371,7 @@ export class Connection {
       after,
       seqs
         .filter(seq => first_seq <= seq && seq <= through)
+        // A frame may have brought a message that the response leaves out.
         .map(seq => [seq, found.get(seq) ?? group.held.get(seq)]),
       Math.max(through, first_seq - 1),
     );
@@ -437,10 +440,12 @@ export class Connection {
           inbox_cursor: this.#cursor,
           history_generation: this.#generation,
           zone,
+          // If the device still counts as online, the application backend then gets no event about it.
           handover: this.#handoverUntil > 0,
         }),
         unacknowledgedBytes: () => Math.max(0, ...this.#sends.inFlight.map(send => send.bytes)),
         onFrame: frame => {
+          // Any frame may reveal a gap, or give the reader something to take.
           if (frame.welcome) this.#onWelcome(frame.welcome, stream, endpoint);
           else this.#onFrame(frame);
           this.#fillGaps();
@@ -476,6 +481,7 @@ export class Connection {
     if (isOtherGeneration(history_generation, this.#generation)) this.#startOver(welcome);
     this.#generation = history_generation || this.#generation;
     STANDALONE: if (!this.#hasReader) this.#seenGeneration = this.#generation;
+    // Without a known generation there is no `history_changed` to wait for.
     this.#seenGeneration ||= this.#generation;
     if (this.#cursor === undefined) {
       this.#cursor = head;
@@ -580,6 +586,8 @@ export class Connection {
   #onTimelineHead(data: contract.TimelineHead) {
     const { conversation_id: id = "", last_seq } = data;
     const group = this.#groups.get(id);
+    // The first head of a large group starts its buffer, and only that one becomes an event. A later head
+    // reveals missing messages, which `#fillGaps` then reads.
     if (group) return group.exists(last_seq);
     // The frames of a thread end when the user joins it, so they have no order to keep.
     if (!this.#rooms.has(id) && !threadRoot(id)) this.#groups.set(id, new ReorderBuffer(last_seq));

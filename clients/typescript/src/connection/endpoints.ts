@@ -110,6 +110,7 @@ export class Endpoints {
    * idempotency key, which `kept` holds. A node rejects a `seq` if the cluster no longer has `generation`.
    */
   async call(method: string, request: Reply, generation?: string, kept: KeptKey = {}): Promise<object> {
+    // Only a request that names a `seq` carries the generation: a change at one, or a reply to one.
     const isChange = CHANGES_AT_SEQ.test(method);
     const isReply = (request.draft ?? request.content)?.reply_to_seq;
     const headers =
@@ -118,6 +119,7 @@ export class Endpoints {
     const { callTimeoutMs = 10_000, stream = true } = this.#options;
     const { urls, index: first } = this;
     const attemptMs = this.#isSlow ? callTimeoutMs : ATTEMPT_MS;
+    // A large request gets time for its upload on top of the timeout.
     const extraMs = uploadMs(sizeOf(request));
     let deadline = Date.now() + callTimeoutMs;
 
@@ -131,6 +133,7 @@ export class Endpoints {
         const key = !TAKES_NO_KEY.test(method) && (kept.key ??= await this.#newKey(endpoint, timeoutMs));
         const all = { ...headers, ...(key && { "idempotency-key": key }) };
         const response = await this.#attempt(endpoint, method, request, timeoutMs + extraMs, all);
+        // The short timeout would have been enough, so later calls can try several nodes again.
         if (Date.now() - began < ATTEMPT_MS) this.#isSlow = false;
         return response;
       } catch (error) {
@@ -149,7 +152,8 @@ export class Endpoints {
 
         // The upload does not use up the time of later attempts.
         deadline += Math.min(extraMs, Math.max(0, Date.now() - began - timeoutMs));
-        // Without a stream, only calls find a node that responds.
+        // With a stream, `Connection` moves `index` when the stream fails. Without one, only calls find a
+        // node that responds.
         if (!stream) this.index = first + tried;
         // The other nodes are tried at once, a second round after a delay.
         const waitMs = tried % urls.length === 0 ? retryMs(tried / urls.length - 1, error) : 0;

@@ -29,6 +29,7 @@ interface Send {
 interface Session {
   stream: Stream;
   inFlightMax: number;
+  /** The cluster's time minus this device's time. */
   clockOffsetMs: number;
 }
 
@@ -79,6 +80,7 @@ export class Sends {
     this.#flush();
   }
 
+  /** The stream has ended, so its answers never arrive. The next stream sends everything again. */
   stop() {
     this.#session = undefined;
     for (const send of this.pending.values()) send.state = "queued";
@@ -116,6 +118,7 @@ export class Sends {
       room--;
       send.state = "sent";
       // The cluster rejects a retry that is too old to be recognised, so this time must be by its clock.
+      // `Connection` or the outbox has set `first_attempt_ms`, by the device's clock.
       const request = { ...message, first_attempt_ms: message.first_attempt_ms! + clockOffsetMs };
       if (send.bytes > FRAME_BYTES_MAX) this.#sendAsCall(send, request);
       else stream.request({ request_id, send: request });

@@ -94,6 +94,7 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
   const onClose = ({ code = 1006, reason = "" } = {}) =>
     end((code >= 4_000 && lastError) || transientError("unavailable", reason || noConnection(endpoint)));
 
+  // The time limit for the welcome. The first frame from the welcome on replaces this timer.
   after(ATTEMPT_MS, onTimeout);
   socket.onopen = () => send({ hello: owner.hello() });
   socket.onclose = onClose;
@@ -118,6 +119,8 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
     }
     if (heartbeatMs === undefined) return;
     owner.onFrame(frame);
+    // Any frame shows that the node lives, so it counts as the response to a heartbeat or a request. Only an
+    // unacknowledged message keeps the short interval.
     awaitsResponse = owner.unacknowledgedBytes() > 0;
     // The node expects frames, too, however many it sends.
     if (Date.now() - sentAt >= heartbeatMs) sendHeartbeat();

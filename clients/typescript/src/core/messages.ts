@@ -28,7 +28,10 @@ export const isListed = (message: contract.Message) =>
 export const changedBy = ({ system }: contract.Message) =>
   (system?.message_edited ?? system?.message_deleted)?.message;
 
-/** The newer of two copies of a message. Frames for all watchers do not say which reactions are the user's. */
+/**
+ * The newer of two copies of a message. Frames for all watchers do not say which reactions are the user's, so
+ * a missing `own` comes from the stored copy.
+ */
 export function merge(stored: StoredMessage | undefined, received: StoredMessage): StoredMessage {
   // `UNAVAILABLE` is no real deletion: the cluster could not read the message, so any later copy wins.
   if (!stored || stored.deletion?.reason === "UNAVAILABLE") return received;

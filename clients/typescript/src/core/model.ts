@@ -28,7 +28,10 @@ export interface DeviceRecord {
   historyGeneration?: string;
   /** The last inbox entry that the store has. */
   cursor?: number;
-  /** No stored row is older than this `change_token`; unset before the first page. */
+  /**
+   * With this `change_token`, the cluster returns only the rows that have changed since. No stored row is
+   * older than it. Unset before the first page.
+   */
   changeToken?: string;
   /** Whether the store has all pages of the list. */
   isListComplete?: boolean;
@@ -49,7 +52,10 @@ export interface DeviceRecord {
   storedSincePrune: number;
   /** How far the cluster's clock was ahead of this device's at the last connection. Messages expire by it. */
   clockOffsetMs?: number;
-  /** The last tab that has begun to lead. A paused tab may not know yet that it has lost its lock. */
+  /**
+   * The last tab that has begun to lead. The tabs of a browser share the store, and the one with the lock
+   * leads. A paused tab may not know yet that it has lost its lock.
+   */
   leader?: string;
 }
 
@@ -63,10 +69,14 @@ export interface History {
   lastRevision: number;
   /** The newest entry that is known to exist. */
   lastSeq: number;
-  /** The conversation's end when a page was last read. A delivery up to here may be older than `revision`. */
+  /**
+   * The conversation's end when a page was last read. A message that the stream delivers up to here may be a
+   * copy from before `revision`, so it extends no span.
+   */
   pagedSeq: number;
   /** The first entry that the cluster lets the user see. */
   firstSeq: number;
+  /** The user has hidden all entries through this one. */
   hiddenThroughSeq: number;
   /** The newest messages that the user has hidden, so that a late page does not bring them back. */
   hiddenSeqs: number[];
@@ -101,6 +111,9 @@ export interface Send {
   content: contract.Content;
   expiry?: contract.Expiry;
   writtenAtMs: number;
+  /**
+   * Stored before the first attempt, so that the cluster can reject a retry that is too old to be recognized.
+   */
   firstAttemptMs?: number;
   files?: OutboxFile[];
 }
@@ -125,6 +138,7 @@ export type OutboxEntry = Change & {
   conversation: string;
   /** The position in the outbox. */
   place: number;
+  /** Why the change has failed. A retry of a send removes it, together with `firstAttemptMs`. */
   rejection?: Rejection;
 };
 

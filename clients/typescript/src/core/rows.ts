@@ -109,6 +109,7 @@ export function afterInboxEntry(summary: Summary, entry: contract.InboxEntry, us
     const state = entry.state.large
       ? { ...entry.state, unread, mentions, next_mention_seq, last_seq }
       : entry.state;
+    // Hiding a conversation or its history may change the preview, which the entry does not carry.
     const hasHidden =
       state.hidden !== before.hidden || state.hidden_through_seq !== before.hidden_through_seq;
     return { summary: { ...summary, state }, isStale: Boolean(state.large || hasHidden) };
@@ -123,6 +124,7 @@ export function afterInboxEntry(summary: Summary, entry: contract.InboxEntry, us
   // nothing can be unread.
   const mayBeUnread = before.unread || (message.content && message.sender_id !== user);
   if (before.large || (!entry.unread && mayBeUnread)) return { ...update, isStale: true };
+  // An entry has only the number of mentions. If the row had no unread mention, this message is the first.
   const next_mention_seq = entry.mentions && (before.next_mention_seq ?? message.seq);
   Object.assign(update.summary.state!, { unread: entry.unread, mentions: entry.mentions, next_mention_seq });
   return update;
@@ -136,6 +138,7 @@ export function afterTimelineMessage(summary: Summary, message: contract.Message
   if (seq !== last_seq + 1) return { summary, isStale: seq > last_seq };
   const update = withMessage(summary, message);
   const state = update.summary.state!;
+  // A room has no read positions, so nothing in it counts as unread.
   if (content && message.sender_id !== user && seq > read_seq && summary.kind !== "CONVERSATION_KIND_ROOM") {
     state.unread = unread + 1;
     if (content.mentions_all || content.mentioned_user_ids?.includes(user)) {

@@ -3,6 +3,9 @@
 // These are the typed shortcuts of @carillon/client/messenger. Each wraps one call, and the cluster checks
 // the permissions. Open views learn of the call through `Chat.call`, and read again. A `seq` is a message's
 // position in its conversation.
+//
+// `forwardMessages` and the two functions for links make no call. The cluster has no calls to leave or to
+// decline: for both, users remove themselves.
 import type { Chat, TimelineItem } from "../api.ts";
 import type * as contract from "../contract.ts";
 import { CarillonError } from "../errors.ts";
@@ -89,6 +92,7 @@ export async function joinConversation(
   { inviteCode, message }: { inviteCode?: string; message?: string } = {},
 ) {
   const request = { conversation_id: id, invite_code: inviteCode, message };
+  // The response has the conversation only if the user is now a member.
   return Boolean((await chat.call("JoinConversation", request)).conversation);
 }
 

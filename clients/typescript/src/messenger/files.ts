@@ -77,6 +77,7 @@ async function attach(file: FileSource, keep: (data: FileData) => string, count:
   const kind = asFile || data.type.includes("svg") ? "file" : data.type.split("/")[0];
   let attachment: Attachment;
   if (kind === "image") {
+    // What the SDK measures replaces the caller's size, and its thumbnail is preferred if it fits.
     const picture = { width, height, ...(await preparePicture(data)) };
     const { full, thumbnail: small } = picture;
     const fits = small && small.length <= Math.min(THUMBNAIL_BYTES_MAX, THUMBNAILS_BYTES_MAX / count);
@@ -90,6 +91,7 @@ async function attach(file: FileSource, keep: (data: FileData) => string, count:
     const preview_url = picture.preview && keep(picture.preview);
     attachment = { image: { media, width: picture.width, height: picture.height, preview_url } };
   } else if (kind === "video") {
+    // This changes the bytes in place. `readFile` has made a copy, so the caller's stay intact.
     eraseVideoMetadata(data.bytes);
     attachment = { video: { media: { ...mediaOf(data), thumbnail }, width, height, ...(await probe(data)) } };
   } else if (kind === "audio") {
@@ -132,6 +134,7 @@ export async function sendFiles(
     const messageId = randomId();
     const kept: FileData[] = [];
     const keyOf = (index: number) => `${messageId}.${index}`;
+    // `push` returns the new length, so this is the index of `data`.
     const keep = (data: FileData) => OUTBOX_SCHEME + keyOf(kept.push(data) - 1);
 
     const content = { ...rest, attachments: [...(rest?.attachments ?? [])] };
@@ -140,6 +143,7 @@ export async function sendFiles(
     for (const file of sources) content.attachments.push(await attach(file, keep, sources.length, asFiles));
 
     const files = kept.map((data, index) => ({ ...describe(data), key: keyOf(index) }));
+    // "durable" makes the transaction survive a power failure, too.
     await device.write(async records => {
       const send = { kind: "send", id: messageId, content, expiry, files, writtenAtMs: Date.now() } as const;
       await enqueue(records, conversation, send, device.limits.outboxEntriesMax);

@@ -37,6 +37,7 @@ export type ContactsPart = keyof typeof CONTACT_FILTERS;
 export type WithProfile<Entry> = Entry & { user_id: string; profile: contract.Profile | undefined };
 export type PinWithItem = contract.Pin & { item: TimelineItem };
 
+// `GetProfiles` answers in the order of the request, so the profiles match the entries by index.
 async function withProfiles<Entry extends { user_id?: string }>(chat: Chat, entries: Entry[] = []) {
   const user_ids = entries.map(entry => entry.user_id ?? "");
   const { profiles = [] } = entries.length ? await chat.call("GetProfiles", { user_ids }) : {};
@@ -96,6 +97,7 @@ export const openConversation = (chat: Chat, id: string) =>
 /** The members whom a system message changes. Unset if it may change others, or what this user may list. */
 function changedMembers(chat: Chat, system: contract.SystemMessage = {}) {
   const { members_added, members_removed, role_changed, muted } = system;
+  // Requests and invitations change no member. With an empty list, no page is read again.
   if (system.join_requested ?? system.members_invited ?? system.invitations_ended) return [];
   const hasNewOwner = members_removed?.new_owner_id || role_changed?.role === "MEMBER_ROLE_OWNER";
   const user = (role_changed ?? muted)?.member_id;

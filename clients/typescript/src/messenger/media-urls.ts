@@ -14,11 +14,16 @@ import { batched, isRejection } from "../tasks.ts";
 import { LiveView } from "../views/view.ts";
 
 const MEDIA_SCHEME = "media:";
+/** `GetMediaUrls` accepts no more addresses in one call. */
 const MEDIA_BATCH_MAX = 100;
+/** Bounds the memory of the cache. An evicted URL costs a call, and perhaps a second download. */
 const SIGNED_URLS_MAX = 2_000;
 /** A URL is renewed after this part of its life. */
 const RENEWAL_FRACTION = 0.8;
-/** The default life of a URL. It also applies if this device's clock makes the life longer, or negative. */
+/**
+ * The default of the cluster's `media.url_ttl`. The device's clock may be wrong, so this life replaces a
+ * longer or a negative one. A URL with a longer life is only renewed early.
+ */
 const URL_LIFE_MS_MAX = 15 * 60_000;
 
 /** The signed URLs of a chat. A cached one keeps the browser's cache of the file useful. */
@@ -70,6 +75,7 @@ class MediaUrlView extends LiveView<string | undefined> {
     };
   }
 
+  // A view that found the device offline computes again when the connection's status changes.
   protected onSignal = (signal: Signal) => signal.type === "statusChanged";
 
   protected async compute(previous: string | undefined) {
@@ -86,6 +92,8 @@ class MediaUrlView extends LiveView<string | undefined> {
       const isOnline = this.context.status.state === "online";
       const signed = this.#urls.cached(address) ?? (isOnline ? await this.#urls.fetch(address) : undefined);
       this.#failed = 0;
+
+      // `refreshAt` ignores times up to its second argument. With 0, a time that has just passed counts, too.
       this.refreshAt([signed?.renewAtMs], 0);
       // Offline, the old URL is better than none: the browser may have the file in its cache.
       return signed?.url ?? previous;

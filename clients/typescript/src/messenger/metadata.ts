@@ -7,6 +7,7 @@
 type Bytes = Uint8Array<ArrayBuffer>;
 
 const ORIENTATION_TAG = 0x112;
+/** The chunks that stay: those for pixels, transparency, colours and animation. */
 const PNG_CHUNKS = /^(IHDR|PLTE|IDAT|IEND|tRNS|gAMA|cHRM|sRGB|iCCP|cICP|sBIT|acTL|fcTL|fdAT)$/;
 const WEBP_CHUNKS = /^(VP8[ LX]|ALPH|ANIM|ANMF|ICCP)$/;
 /** The flags of a WebP picture that announce EXIF and XMP. */
@@ -181,6 +182,7 @@ export function eraseVideoMetadata(bytes: Bytes): void {
  */
 function eraseBoxes(bytes: Bytes, [container, ...deeper]: string[]) {
   const view = viewOf(bytes);
+  // 16 bytes are the longest header, so no read below leaves the buffer. A shorter rest stays unchanged.
   for (let at = 0; at + 16 <= bytes.length;) {
     // The size 1 announces one of 64 bits, and 0 means the rest.
     const isLong = view.getUint32(at) === 1;

@@ -14,11 +14,13 @@ import { permissionsOf, type PermissionFacts, type Permissions } from "./permiss
 import { remote, type News } from "./remote.ts";
 import { readReservations } from "./reservations.ts";
 
+/** The largest page that the cluster returns. */
 const PAGE_MEMBERS = 500;
 /** The pages of members that an admin reads. An admin on a later page counts as an ordinary member. */
 const ROLE_PAGES_MAX = 10;
 /** The stored messages in which to look for the user's mute, if the user may not list the members. */
 const SEARCHED_MESSAGES = 200;
+/** The cluster rejects a longer query, but a user id may have 128 characters. */
 const QUERY_CHARACTERS_MAX = 100;
 const ORDINARY = "MEMBER_ROLE_MEMBER";
 
@@ -66,6 +68,7 @@ async function readFacts(chat: Chat, id: string): Promise<Facts> {
     // These conversations have no roles, and begin with their first message.
     const kind = `CONVERSATION_KIND_${prefix.toUpperCase()}` as contract.ConversationKind;
     const role = id === `posts:${user}` ? "MEMBER_ROLE_OWNER" : ORDINARY;
+    // Without a response the conversation may not exist yet. Then its id tells who belongs to it.
     const isMember = response || prefix === "broadcast" || names.split(",").includes(user);
     const conversation = { conversation_id: id, kind, ...response?.conversation };
     const member = isMember ? ({ user_id: user, role } as const) : undefined;
@@ -91,6 +94,7 @@ async function readFacts(chat: Chat, id: string): Promise<Facts> {
 async function findMuteEndMs(chat: Chat, { conversation_id, kind }: contract.Conversation) {
   const muteIn = (messages: readonly contract.Message[] = []) =>
     messages.find(({ system }) => system?.muted?.member_id === chat.user)?.system!.muted;
+  // `true` reads the newest first, so the latest mute or its lifting decides.
   const stored = muteIn(
     await deviceOf(chat).read(records => records.messages(conversation_id!, 0, END, SEARCHED_MESSAGES, true)),
   );
@@ -123,6 +127,7 @@ export function openPermissions(chat: Chat, id: string): View<Permissions> {
   const key = `g ${fullId}`;
 
   const facts = remote<Facts>(chat, {
+    // This device's calls that can change the facts. `lockUser` matches `BlockUser` and `UnblockUser`.
     calls: /Conversation$|Members?$|lockUser$/,
     // A contact's change may be a block. The first message creates the conversation, which ends `isNew`.
     isChangedBy: ({ message, contact }: News) =>

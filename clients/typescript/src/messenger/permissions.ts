@@ -123,9 +123,11 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
     if (isBlocked) return "blocked";
     if (mutedUntilMs) return "muted";
     const isReader = is("BROADCAST") || (is("POSTS") && conversation?.conversation_id !== `posts:${user}`);
+    // The cluster sets `reply_permission` for each kind with threads. So readers can comment on posts.
     const replyRule = isReply ? conversation?.reply_permission : undefined;
     if (replyRule ? !allows(replyRule) : isReader || !allows(conversation?.send_permission))
       return "read_only";
+    // A reserved kind means that only the backend may begin a conversation of that kind.
     if (!can("SendMessage") || (facts.isNew && !can(conversation?.kind))) return "reserved";
   }
 
@@ -180,6 +182,7 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
       const attributes = Object.keys(content?.attributes ?? {}).map(reservableAttribute);
       return {
         reply: isSent && send,
+        // A thread outlives its root, so a deleted message that has a thread still takes replies.
         replyInThread: mayReply && (isSent || Boolean(thread)),
         repost: hasThreads && can("SendMessage") && isSent && is("POSTS") && !isThread,
         react,

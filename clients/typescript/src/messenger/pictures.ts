@@ -6,7 +6,7 @@
 import { CarillonError } from "../errors.ts";
 import { mayMove, withoutMetadata } from "./metadata.ts";
 
-/** The longer side of a thumbnail. Messages carry it, so it is small. */
+/** The longer side of a thumbnail. Messages carry it, and the cluster accepts at most 16,384 bytes. */
 const THUMBNAIL_PIXELS = 96;
 const THUMBNAIL_QUALITY = 0.6;
 /** The longer side of the version for bubbles, which suits screens with two pixels a point. */
@@ -39,7 +39,10 @@ async function encode(bitmap: ImageBitmap, pixels: number, type: string, quality
   return { bytes: new Uint8Array(await blob.arrayBuffer()), type: blob.type };
 }
 
-/** JPEG has no transparency, so it encodes only photos. */
+/**
+ * The type of the full and the small version. JPEG has no transparency, so only photos get it. A thumbnail
+ * is always a JPEG: it shows only until the picture has loaded.
+ */
 const encodingOf = (type: string) => (/jpeg|hei[cf]|tiff/.test(type) ? "image/jpeg" : "image/webp");
 
 function unsupported(type: string): never {
@@ -62,6 +65,8 @@ export async function preparePicture(file: FileData) {
       encode(bitmap, THUMBNAIL_PIXELS, "image/jpeg", THUMBNAIL_QUALITY),
       isLarge ? encode(bitmap, PREVIEW_PIXELS, type, PREVIEW_QUALITY) : undefined,
     ]);
+
+    // The small version only saves a download, so it is dropped unless it has fewer bytes.
     const isSmaller = preview && preview.bytes.length < full.bytes.length;
     return { full, width, height, thumbnail: thumbnail.bytes, preview: isSmaller ? preview : undefined };
   } finally {

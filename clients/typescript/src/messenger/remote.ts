@@ -111,6 +111,7 @@ export class Remote<Value> extends LiveView<RemoteSnapshot<Value>> implements Re
   protected onSignal(signal: Signal) {
     const { calls, isChangedBy, usersOf } = this.#source;
     const news = newsOf(signal);
+    // Events may be missed while the chat is offline, so each change of the status makes a read due.
     if (signal.type === "statusChanged" || (signal.type === "changed" && signal.changes.all)) this.#readBy(0);
     else if (signal.type === "called" && calls?.test(signal.method)) this.#readBy(0, signal.users);
     else if (news && isChangedBy?.(news, this.#isReading ? undefined : this.getSnapshot().value))
@@ -196,6 +197,7 @@ export function paged<Item>(
     // A filter may leave a response empty.
     do {
       const [found, next] = await readPage(token);
+      // Lists without user ids pass this filter, because their `from` and `userOf` are both "".
       items.push(...found.filter(item => userOf(item) >= page.from));
       token = next;
     } while (token && (!items.length || (end && userOf(items.at(-1)) < end)));

@@ -14,6 +14,7 @@ const CURVE = { name: "ECDH", namedCurve: "P-256" };
 const AUTH_SECRET_BYTES = 16;
 /** The header of RFC 8188: a salt, the size of a record, the length of the sender's key, and that key. */
 const SALT_BYTES = 16;
+/** After the salt, 4 bytes for the size and 1 for the length. The key is a P-256 point of 65 bytes. */
 const SENDER_KEY_START = 21;
 const HEADER_BYTES = 86;
 /** Ends the text of the last record. Only zeros follow it. */
@@ -96,6 +97,7 @@ export async function decrypt(payload: Bytes, key: Omit<Key, "user">) {
   const secret = await hkdf(shared, fromBase64(key.auth_secret), info, 32);
   const contentKey = await hkdf(secret, salt, utf8("Content-Encoding: aes128gcm\0"), 16);
   const iv = await hkdf(secret, salt, utf8("Content-Encoding: nonce\0"), 12);
+  // RFC 8291 allows only one record, so all bytes after the header are decrypted at once.
   const aes = await subtle.importKey("raw", contentKey, "AES-GCM", false, ["decrypt"]);
   const padded = new Uint8Array(
     await subtle.decrypt({ name: "AES-GCM", iv }, aes, payload.slice(HEADER_BYTES)),

@@ -64,6 +64,7 @@ export function nativePush(chat: Chat, keys: KeyStorage, { shareKey }: NativePus
           const message = `cannot set the push target: pass one of ${TRANSPORTS.join(", ")}`;
           throw new CarillonError("invalid_argument", message, "INVALID_PUSH_TARGET");
         }
+        // After a sign-out this call must not create a key, because nothing would delete it.
         if (device.ended.signal.aborted) throw closedError();
         if (target.unencrypted) return sync.set(target);
         requireWebCrypto();
@@ -72,7 +73,8 @@ export function nativePush(chat: Chat, keys: KeyStorage, { shareKey }: NativePus
       }),
     deletePushTarget: () =>
       inTurn(async () => {
-        // An empty target deletes the one in the cluster.
+        // An empty target deletes the one in the cluster. If the cluster rejects that, the key stays, and
+        // still decrypts the notifications.
         await sync.set({});
         await deleteKeys();
       }),

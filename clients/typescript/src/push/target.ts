@@ -28,6 +28,7 @@ export const notConfigured = (what: string) =>
 
 export class TargetSync {
   readonly #device: Device;
+  /** Runs one attempt at a time, so that an older target cannot overtake a newer one. */
   readonly #inTurn = serial();
   /** What this process has sent. Each start sends the target again, because the cluster may have deleted it. */
   #sent = "";
@@ -76,7 +77,7 @@ export class TargetSync {
   #attempt() {
     const device = this.#device;
     return this.#inTurn(async () => {
-      // Offline is no failure: the owner calls `send` for each new stream.
+      // Offline is no failure: the push code calls `send` for each new stream, through `whenOnline`.
       if (device.status.state !== "online") return;
       const [target, generation] = await device.read(
         async records => [await records.untyped.get<Target>("p"), records.device.historyGeneration] as const,
@@ -87,6 +88,7 @@ export class TargetSync {
       const nowMs = Date.now();
       if (!target || (sent === this.#sent && nowMs - this.#sentAtMs < REGISTRATION_AGE_MS_MAX)) return;
       const isDeletion = !isWanted(target);
+      // A cluster without push has no target, so a deletion needs no call there.
       if (device.status.features.includes("push"))
         await device.call("SetPushTarget", { ...target, device_id: device.id });
       else if (!isDeletion) throw notConfigured("section [push]");

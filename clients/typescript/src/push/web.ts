@@ -85,6 +85,7 @@ async function activated(registration: Registration) {
 class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
   readonly #device: Device;
   readonly #registration: Promise<Registration>;
+  /** Stores the wanted target, and retries until the cluster has it. `set({})` turns notifications off. */
   readonly #sync: TargetSync;
   readonly #inTurn = serial();
   /** The cluster's key in Base64; empty if it has none. Unset until it has answered. */
@@ -149,6 +150,8 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
 
   disable = () =>
     this.#run(async () => {
+      // The browser comes first: without its subscription no push arrives, even if the cluster is
+      // unreachable.
       await this.#unsubscribe();
       await this.#sync.set({});
       this.#error = undefined;
@@ -251,6 +254,7 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
       const total = await read(async records => records.device.unreadTotal);
       // Notifications raise the badge. So the page asks the cluster only when the unread total has fallen.
       if (total < this.#unreadTotal && navigator.setAppBadge) {
+        // Each page has the badge for all conversations, so the smallest one is enough.
         const { badge = 0 } = await call("ListConversations", { page_size: 1 });
         await navigator.setAppBadge(badge).catch(() => {});
       }

@@ -13,7 +13,10 @@ import { cacheNameOf, unlessOutdated } from "./times.ts";
 
 export { ENGLISH, type NotificationTexts } from "./texts.ts";
 
-/** Firefox lets a worker focus or open a window only for one second after the click. */
+/**
+ * How long a click waits for the answers of the pages. Firefox lets a worker focus or open a window only for
+ * one second after the click.
+ */
 const ANSWER_MS_MAX = 400;
 /** The address of the times in their cache. */
 const TIMES = "times";
@@ -67,6 +70,7 @@ const saveTimes = async (text: string) => (await openCache()).put(TIMES, new Res
 
 /** Shows each push, and opens its message after a click. Call it once, at the top level of the service worker. */
 export function handleNotifications(options: WorkerOptions) {
+  // `show` reads and then writes the cached times, so the pushes must run one at a time.
   const inTurn = serial();
 
   async function show(received: Payload) {
@@ -117,6 +121,7 @@ export function handleNotifications(options: WorkerOptions) {
 
     for (const [index, page] of pages.entries()) {
       if (!(await answers[index])) continue;
+      // With a port, the message was only a question. Without one, the page opens the notification.
       page.postMessage(click);
       return page.focus();
     }

@@ -35,7 +35,10 @@ type Optional<Keys> = { [Index in keyof Keys]: Keys[Index] | undefined };
 
 const shared = new WeakMap<Chat, Map<string, View<unknown>>>();
 
-/** The view with this name and these keys. Unset if a key is. */
+/**
+ * The view with this name and these keys. Unset if a key is. The cache does not compare `open`, so each
+ * `open` needs its own name. Callers write `id || undefined`, so that an empty id reads nothing either.
+ */
 function useShared<Keys extends unknown[], Opened extends View<unknown>>(
   chat: Chat,
   name: string,
@@ -132,8 +135,8 @@ export const useDevices = (chat: Chat) => usePaged(useShared(chat, "devices", li
 export const useSettings = (chat: Chat) => useLoaded(useShared(chat, "settings", lists.openSettings, []));
 
 /**
- * Returns a function that says whether a closed app reserves none of some calls and kinds. Such an app leaves
- * them to its backend. Until the cluster has answered, all are allowed.
+ * Returns a function that says whether users may use all of some calls and kinds. A closed app reserves some
+ * of them for its backend. Until the cluster has answered, all are allowed.
  */
 export function useAllows(chat: Chat) {
   const { value: reserved } = useLoaded(useShared(chat, "reservations", openReservations, []));

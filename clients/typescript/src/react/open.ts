@@ -33,6 +33,7 @@ export function useOpenChat(options: OpenChatOptions | undefined): OpenedChat {
   const latest = useRef(options);
   /** Resolves when the previous chat has closed. Only one chat may use a SQLite store at a time. */
   const closed = useRef<Promise<unknown>>(undefined);
+  // This effect must precede the next one. React runs them in order, and the next one reads `latest`.
   useEffect(() => void (latest.current = options));
 
   useEffect(() => {

@@ -61,6 +61,7 @@ function start<Item>(read: ReadPage<Item> | undefined): Progress<Item> {
 /** Reads pages with `read`, and starts again when `read` changes. Drops answers that come too late. */
 function usePages<Item>(read: ReadPage<Item> | undefined, firstDelayMs: number): Pages<Item> {
   const [progress, setProgress] = useState(() => start(read));
+  // React repeats this render at once, so the old query's items never show for the new one.
   if (progress.read !== read) setProgress(start(read));
 
   useEffect(() => {
@@ -74,6 +75,7 @@ function usePages<Item>(read: ReadPage<Item> | undefined, firstDelayMs: number):
         page => finish({ items: [...items, ...page.items], token: page.next || undefined }),
         error => finish({ error }),
       );
+    // Only the first page waits, so that the next key can cancel its request.
     const timer = setTimeout(load, token ? 0 : firstDelayMs);
     return () => clearTimeout(timer);
   }, [progress, firstDelayMs]);
@@ -166,6 +168,7 @@ export function useMemberSearch(chat: Chat, id: string | undefined, query: strin
     return async page_token => {
       const request = { conversation_id: id, page_size: MEMBERS_PAGE_SIZE, page_token, query };
       const { members = [], profiles = [], next_page_token } = await chat.call("ListMembers", request);
+      // With a query, the cluster returns one profile for each member, in the same order.
       const items = members.map((one, index) => ({
         ...one,
         user_id: one.user_id!,

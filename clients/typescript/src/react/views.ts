@@ -55,6 +55,7 @@ export function useConversations(chat: Chat, { archived = false } = {}): LiveCon
 export function useTimeline(chat: Chat, id: string, { around }: { around?: number } = {}): LiveTimeline {
   const timeline = useMemo(() => {
     const view = chat.timeline(id, { around });
+    // `chat.timeline` returns a new view each time, so this changes no view of another component.
     return Object.assign(view, {
       async sendFiles(files: ArrayLike<FileSource>, options?: FilesOptions) {
         const itemId = await sendFiles(chat, id, files, options);
@@ -74,6 +75,7 @@ export function useProfile(chat: Chat, userId: string | undefined): Profile | un
 
 /** Returns the names of users. The id stands for a name that is empty or not known yet. */
 export function useNames(chat: Chat, userIds: readonly string[]): string[] {
+  // Callers may pass a new array in each render. Depending on its text keeps the subscriptions.
   const key = JSON.stringify(userIds);
   const names = useMemo((): Source<string> => {
     const ids: string[] = JSON.parse(key);
@@ -110,6 +112,7 @@ export function useMediaUrl(chat: Chat, address: string | undefined): string | u
     : !url && address?.startsWith("media:")
       ? local
       : undefined;
+  // React allows setting state during a render, and renders again at once. The condition ends that loop.
   if (kept !== local) setLocal(kept);
   const shown = url ?? kept;
   return shown && /^(https?|blob):/i.test(shown) ? shown : undefined;

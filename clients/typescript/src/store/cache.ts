@@ -57,6 +57,7 @@ export class MessageCache {
       records.messages(this.#id, from, Math.min(to, first - 1), limit, true),
       records.messages(this.#id, Math.max(from, last + 1), to, limit, true),
     ]);
+    // The cache holds every stored message of its range, so the three parts join without a gap.
     const kept = this.#messages.filter(({ seq }) => from <= seq && seq <= to);
     const messages = (this.#messages = [...before.reverse(), ...kept, ...after.reverse()].slice(-limit));
     // If the limit has cut the result, the cache is complete only from its first message on.

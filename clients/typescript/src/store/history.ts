@@ -94,6 +94,7 @@ async function putMessages(
       history.hasUnavailable = true;
     }
     if (received.annotations?.thread) await putRoot(records, id, received);
+    // The user has hidden the message, or the retention has removed it. Neither leaves a placeholder.
     if (isGone(received)) {
       records.deleteMessages(history, seq, seq);
       history.hiddenSeqs = [...history.hiddenSeqs, seq].slice(-HIDDEN_SEQS_MAX);
@@ -205,6 +206,7 @@ export async function storePage(
     history.lastSeq = Math.max(history.lastSeq, last_seq);
     history.lastRevision = Math.max(history.lastRevision, revision);
     await putMessages(records, history, messages, isRange ? "page" : "change");
+    // Single messages say nothing about a range or about other changes.
     if (request.seqs) return;
 
     // A page of changes advances the revision, and adds no span.
@@ -237,6 +239,7 @@ export const sizeOf = (history: History) => history.spans.reduce((sum, [from, to
 
 /** Deletes all but the newest messages of a conversation. */
 export async function prune(records: Records, id: string) {
+  // `true` reads the newest first, so this is the newest message that is not kept.
   const dropped = (await records.messages(id, 0, END, KEPT_MESSAGES + 1, true))[KEPT_MESSAGES];
   if (!dropped) return;
   await changeHistory(records, id, history => {

@@ -1,3 +1,7 @@
+// The `Store` of browsers: one IndexedDB table, with the SDK's keys as its keys.
+//
+// IndexedDB commits a transaction as soon as it has no pending request. So the work of a transaction may
+// await only the transaction's own functions.
 import type { KeyRange, Store, Transaction } from "./store.ts";
 
 const TABLE = "records";
@@ -19,6 +23,7 @@ const bound = (range: KeyRange) => IDBKeyRange.bound(...range);
 function wrap(table: IDBObjectStore): Transaction {
   return {
     get: key => result(table.get(key)),
+    // Writes are not awaited. A failed one aborts the transaction, which rejects `committed` below.
     put: (key, value) => void table.put(value, key),
     delete: range => void (range[0] <= range[1] && table.delete(bound(range))),
     async scan<Value>(range: KeyRange, limit: number, reverse = false) {
@@ -62,6 +67,7 @@ export function indexedDbStore(name: string): Store {
       const transaction = (await (database ??= open())).transaction(
         TABLE,
         mode === "read" ? "readonly" : "readwrite",
+        // Only "strict" waits for the disk, and so survives a power failure.
         { durability: mode === "durable" ? "strict" : "relaxed" },
       );
       const committed = new Promise((resolve, reject) => {
@@ -73,6 +79,7 @@ export function indexedDbStore(name: string): Store {
       working.catch(() => transaction.abort()).catch(() => {});
       return (await Promise.all([working, committed]))[0];
     },
+    // The deletion also runs `onversionchange` of this tab, which closes its database.
     erase: () => result(indexedDB.deleteDatabase(name)),
     async close() {
       (await database?.catch(() => undefined))?.close();

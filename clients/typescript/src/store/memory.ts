@@ -6,6 +6,7 @@ type Entry = [key: string, value: string | Uint8Array];
 
 /** A store that lasts as long as this object: for shared computers, and for tests. */
 export function memoryStore(): Store {
+  // Transactions run one at a time, so none sees the writes of an unfinished one. The mode does not matter.
   const inTurn = serial();
   /** Sorted by key. */
   const entries: Entry[] = [];

@@ -3,6 +3,9 @@
 //
 // Many changes have a position, the `seq` of a message. It is valid only in its history generation, a text
 // that changes when the cluster's data is rewound. After a restore, "delete 7" could delete another message.
+//
+// With `true`, `putOutboxEntry` adds an entry at the end, and `deleteOutboxEntry` keeps its stored files.
+// Both together move an entry. A rejected entry stays in the outbox with its `rejection`.
 import type { Content } from "../contract.ts";
 import type { Change, OutboxEntry } from "../core/model.ts";
 import { CarillonError, lostRootError } from "../errors.ts";
@@ -60,7 +63,7 @@ export async function enqueue(
   // The copy drops such values. `putOutboxEntry` assigns the place.
   const added: OutboxEntry = { ...JSON.parse(JSON.stringify(change)), conversation, place: 0 };
   // The user has acted on a screen of a lost history. The change is treated as `dropPositions` treats older
-  // ones.
+  // ones, so it may be dropped without an error.
   if (!records.acceptsGeneration(generation) && !dropPosition(added)) return;
   // Only the last draft and the highest read position count, so a new one replaces the queued one.
   if (change.kind === "read" || change.kind === "draft") {

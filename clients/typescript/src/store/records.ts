@@ -135,6 +135,7 @@ export class Records {
     // A thread's row has a copy of its parent's notification setting. Note what `#inheritLevels` must copy.
     if (threadRoot(id)) {
       row = { parentNotifications: stored?.parentNotifications, ...row };
+      // `#inheritLevels` stores `{}` for a parent without a setting, so its own put does not count as new.
       if (!row.parentNotifications) this.#newThreads.add(id);
     } else if (now?.level !== before?.level || now?.until_ms !== before?.until_ms)
       this.#changedLevels.add(id);
@@ -272,7 +273,10 @@ export class Records {
     return this.untyped.get<Profile>(`u ${userId}`);
   }
 
-  /** Stores the profiles that are newer. Pages and rows have no attributes, so `isComplete` wins a tie. */
+  /**
+   * Stores the profiles that are newer. Those in pages and rows have no attributes. `isComplete` marks the
+   * answer of `GetProfiles`, which has them, and also replaces a profile of the same or a later time.
+   */
   async putProfiles(profiles: Profile[], isComplete = false) {
     const stored = await Promise.all(profiles.map(profile => this.profile(profile.user_id!)));
     profiles.forEach((profile, index) => {

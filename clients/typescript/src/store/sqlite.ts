@@ -1,3 +1,8 @@
+// A `Store` on any SQLite driver. One table has all records: bytes as a blob, and other values as JSON text.
+// The column `value` has no type, so SQLite keeps the two apart. Both ends of a `KeyRange` are included.
+//
+// Transactions share one connection, so they run one after the other. A `write` survives the end of the
+// process, and a `durable` one also a power failure.
 import { serial } from "../tasks.ts";
 import type { KeyRange, Store, Transaction } from "./store.ts";
 

@@ -79,8 +79,8 @@ export async function readWindow(
 ): Promise<Window> {
   const { id } = history;
   const pageItems = Math.min(PAGE_ITEMS, itemsMax);
-  // The user sees nothing through the floor, so that range counts as known. A window in this first span
-  // starts at 0, and has no older messages.
+  // The floor is the `seq` through which the user sees nothing, so that range counts as known, and `spans` is
+  // never empty. A window in this first span starts at 0, and has no older messages.
   const spans = addSpan(history.spans, 0, floorOf(history));
   let { from, to, isAtEnd, older, newer } = position;
   let span = spanAt(spans, to);
@@ -107,13 +107,15 @@ export async function readWindow(
   // A window at the end moves over a gap if it has nothing to show, if filling the gap would replace it, or if
   // the device has skipped the gap to keep up.
   const newest = spans.at(-1)!;
+  // A device that skips entries stores the last `NEWEST_ENTRIES`. So a separate newest span of that length is
+  // taken as the sign of a skip.
   const hasSkipped = span !== newest && newest[1] - newest[0] + 1 >= NEWEST_ENTRIES;
   const isLeftBehind = span && (hasSkipped || (lastSeq - span[1] > itemsMax && newest[1] >= lastSeq));
   if (!span || (isAtEnd && (!messages.length || isLeftBehind))) {
     span = isLeftBehind ? newest : await newestSpan(records, id, spans);
     [from, to, messages] = [span[1] + 1, span[1], []];
   } else if (messages.length > itemsMax) {
-    // New messages have filled the window, so the oldest one leaves.
+    // New messages have filled the window. The read returned the last `itemsMax + 1`, so only one must leave.
     messages = messages.slice(1);
     from = messages[0]!.seq;
   }

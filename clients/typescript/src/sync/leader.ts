@@ -77,6 +77,7 @@ const messageOf = (event: ConnectionEvent) =>
 export class Leader {
   readonly #context: Context;
   readonly #options: ConnectionOptions;
+  /** Aborts when this tab no longer leads. */
   readonly #signal: AbortSignal;
   /** Calls back when a tab has closed. */
   readonly #onTabClosed: (tab: string, callback: () => void) => void;
@@ -184,6 +185,7 @@ export class Leader {
     };
     this.#signal.addEventListener("abort", stop);
 
+    // A new connection has no watches. `true` sends the lists although they have not changed.
     this.#watches.send(connection, true);
     const pace = pacer(BATCH_INTERVAL_MS, BATCH_BURST, this.#signal);
     try {
@@ -230,6 +232,7 @@ export class Leader {
     this.#context.post({ type: "status", status: this.#status });
   }
 
+  /** Handles a message between the tabs. Despite its name, it has nothing to do with `#signal`. */
   #onSignal(signal: Signal) {
     if (signal.type === "frame") this.#connection?.sendFrame(signal.frame);
     else if (signal.type === "ping") this.#context.post({ type: "status", status: this.#status });
@@ -261,7 +264,7 @@ export class Leader {
       const { endpoint, features, session_id: sessionId } = data;
       this.#setStatus("online", undefined, { endpoint, features, sessionId });
     } else if (type === "disconnected") {
-      // That call may wait for the broken network for long.
+      // The early call for the first page may hang on the broken network, so the next read makes its own.
       this.#firstPage = undefined;
       this.#setStatus("offline", data);
     } else if (type === "watch_ack") {
@@ -310,8 +313,9 @@ export class Leader {
     if (entry) return records => this.#storeInboxEntry(records, entry);
     switch (type) {
       case "connected":
-        // The list comes first: it is current after one call, however long the catch-up takes.
+        // `true` reads the list now: it is current after one call, however long the catch-up takes.
         return async ({ device, changes }) => {
+          // A new device has connected at "now", and learns here which entry that was.
           device.cursor ??= data.inbox_cursor;
           // Messages expire by the cluster's clock, so all views must refresh after a change.
           if (Math.abs(data.clock_offset_ms - (device.clockOffsetMs ?? 0)) > CLOCK_NOISE_MS) {
@@ -334,8 +338,11 @@ export class Leader {
       case "timeline_message":
         return async records => {
           const { conversation_id: id = "", seq = 0, content, sender_id } = data;
+          // `later` is how far this batch goes beyond the message. If it is positive, a newer one replaces
+          // the preview in the row.
           const later = (newestSeqs.get(id) ?? 0) - seq;
-          // It would leave the screen at once. A page brings it if the user scrolls up.
+          // With that many newer ones, the message would leave the screen at once. A page brings it if
+          // the user scrolls up.
           const isSkipped = later >= NEWEST_ENTRIES && content && sender_id !== this.#context.user;
           if (!isSkipped && (await this.#keepsMessages(records, id))) await storeDelivery(records, data);
           return applyTimelineMessage(records, data, later > 0);
@@ -428,7 +435,10 @@ export class Leader {
       await this.#inTurn(() => readNames(this.#context, this.#signal)).catch(() => (this.#needsNames = true));
   }
 
-  /** If the store has too many messages, prunes the largest conversations. */
+  /**
+   * If the store has too many messages, prunes the largest conversations. `written` counts since the last
+   * run. The threshold exists because each run reads the sizes of all conversations.
+   */
   async #prune(written: number) {
     const { read, write, limits, report } = this.#context;
     if (this.#isPruning || written < limits.storeMessagesMax * PRUNE_FRACTION) return;

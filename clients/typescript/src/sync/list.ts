@@ -1,6 +1,7 @@
 // Keeps the stored conversation list current.
 //
-// The leading tab calls it. A row is one conversation in the list. Rows change in two ways: an inbox entry is
+// The leading tab calls it: the one that has the stream.
+// A row is one conversation in the list. Rows change in two ways: an inbox entry is
 // applied locally, or `ListConversations` replaces them. Three fields of the device record join the two.
 //
 // `listHead`: the rows include all inbox entries through this one, so those must not be applied again.
@@ -27,7 +28,7 @@ const ALL_ROWS = { filter: "CONVERSATION_FILTER_ALL" } as const;
 
 async function storeRows(records: Records, page: contract.ListConversationsResponse) {
   // The history generation changes when the cluster's data is rewound. Only the stream's handler may reset
-  // the store for that, so this error is transient: the read is repeated.
+  // the store for that, so this error is transient: the read is repeated. The 0 is the retry delay.
   if (!records.acceptsGeneration(page.history_generation))
     throw new CarillonError("unavailable", "the list is of another history generation", "", {}, 0);
   const rows = (page.conversations ?? []).map(row =>
@@ -61,7 +62,8 @@ export async function readFirstPage(context: Context, signal: AbortSignal): Firs
 
 /**
  * Reads the rows that have changed, or all rows on a new device. No entry may be applied meanwhile, so that
- * a page is never older than the rows that it replaces.
+ * a page is never older than the rows that it replaces. The caller ensures that: this read and its batches of
+ * entries take turns. `firstPage` is the result of `readFirstPage`, which is not stored again.
  */
 export async function readList(context: Context, signal: AbortSignal, firstPage?: FirstPage): Promise<void> {
   const early = await firstPage;
@@ -92,7 +94,8 @@ export async function readList(context: Context, signal: AbortSignal, firstPage?
   }
 
   // The pages miss a row that has moved to the front between them. Rows that the store had before may be
-  // hidden by now, which only the changes tell.
+  // hidden by now, which only the changes tell. The list is complete now, so the second read asks only for
+  // changes, and starts no third.
   const mayMissChanges = !changed_after && (changeToken || first.next_page_token);
   if (mayMissChanges && !signal.aborted) await readList(context, signal);
 }

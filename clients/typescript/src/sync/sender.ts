@@ -20,6 +20,7 @@ import { storePage, storeSent } from "../store/history.ts";
 import type { Records } from "../store/records.ts";
 import { isRejection, pause } from "../tasks.ts";
 
+/** Limits the concurrent requests after a long time offline. Further queues stay in `#waiting`. */
 const QUEUES_IN_FLIGHT_MAX = 16;
 /** A draft waits this long for the next key. */
 const DRAFT_DELAY_MS = 400;
@@ -141,6 +142,7 @@ export class Sender {
         await pause(retryMs(tried, error as CarillonError), signal);
       }
     }
+    // The stream has ended, or the entry was cancelled. The queue starts again as soon as it can.
     this.#waiting.add(queue);
   }
 
@@ -223,6 +225,8 @@ export class Sender {
     if (entry.kind === "send") return this.#send(entry, signal);
 
     // All attempts of an entry have the same idempotency key.
+    // One key for each conversation is enough, because its queue sends one change at a time. `place` is the
+    // entry's position in the outbox, and so tells a retry from the next entry.
     let kept = this.#keys.get(conversation_id);
     if (kept?.place !== entry.place) kept = { place: entry.place };
     this.#keys.set(conversation_id, kept);
@@ -311,6 +315,7 @@ export class Sender {
         expiry,
         first_attempt_ms: entry.firstAttemptMs,
         signal,
+        // `#sendNext` retries a node's transient errors, so the item shows as queued in between.
         retriesErrors: false,
       });
     } catch (error) {
@@ -346,6 +351,8 @@ export class Sender {
         : row
           ? row.state?.large || row.kind === "CONVERSATION_KIND_ROOM"
           : !conversation_id.includes(":");
+      // The last argument says that the cluster's copy may differ, and that no inbox entry is sure to bring
+      // it.
       await storeSent(records, { ...message, outboxPlace: entry.place }, lacksInbox || duplicate);
       // The next message follows at once, and then needs no transaction before its attempt.
       const [next] = await records.outbox(conversation_id, 1);
@@ -380,6 +387,7 @@ export class Sender {
     const isRetry = target?.key === key;
     if (!target || !isRetry)
       target = { key, failed: 0, created: await call("CreateUpload", { mime_type, size_bytes }) };
+    // Only a failure that is no rejection puts the upload back, so a rejected URL is never used again.
     this.#uploads.delete(conversation);
     try {
       return await transfer(target.created, bytes, onProgress, signal);

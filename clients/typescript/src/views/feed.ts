@@ -14,7 +14,9 @@ import { LiveView, reuse, reuseFields } from "./view.ts";
 /** The calls of one read. Only pages that are empty, or cut by their bytes, need more than two. */
 const PAGES_MAX = 50;
 /** A digest is a hash of 6 bytes that changes with its message. This is its length in base64. */
+// Six bytes need no padding, so digests can be joined and cut as text.
 const DIGEST_CHARACTERS = 8;
+/** The cluster rejects a request with more digests. */
 const KNOWN_DIGESTS_MAX = 500;
 
 type Post = Message & { digest: string };
@@ -149,6 +151,7 @@ export class FeedView extends LiveView<FeedSnapshot> implements Feed {
     else if (signal.type === "changed") {
       const { all, outboxes, profiles } = signal.changes;
       // No frame reports the user's reactions and comments, which a timeline sends.
+      // `outboxes` names the conversations whose outbox has changed. A comment is in a thread of its post.
       const written = new Set([...outboxes].map(parentOf));
       if (this.#shown.messages.some(message => written.has(message.conversation_id!))) this.#read();
       return all || profiles.size > 0;
@@ -171,6 +174,7 @@ export class FeedView extends LiveView<FeedSnapshot> implements Feed {
         this.#failures = 0;
       } catch (error) {
         this.#error = error as CarillonError;
+        // A rejection would only recur. For other errors, `compute` sets the timer of the retry.
         if (!isRejection(error)) this.#retryAtMs = Date.now() + retryMs(this.#failures++, this.#error);
       }
       if (this.#error?.reason !== "CLOSED") await this.refresh();
@@ -187,6 +191,7 @@ export class FeedView extends LiveView<FeedSnapshot> implements Feed {
     const messages: Post[] = [];
     let page_token = start;
     for (let pages = 0; pages < PAGES_MAX && messages.length < size; pages++) {
+      // A page of only the skipped posts ends with the token at which the window starts.
       const page_size = skipped || size - messages.length;
       const page = await this.context.call("ListFeed", { page_token, page_size, known_digests });
       const found = complete(page, known);

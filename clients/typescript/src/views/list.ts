@@ -47,6 +47,7 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
   }
 
   protected onSignal(signal: Signal) {
+    // The result says whether to compute a new snapshot. `loading` depends on the status.
     if (signal.type !== "changed") return signal.type === "statusChanged";
     const { all, rows, outboxes } = signal.changes;
     for (const id of rows) this.#changed?.add(id);
@@ -76,6 +77,8 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
     // A view without subscribers gets no signals, so it reads all rows.
     const changed = this.isOpen ? this.#changed : undefined;
     const size = this.#size;
+    // Signals during the read collect in the new set, for the next snapshot. `LiveView` runs one `compute` at
+    // a time, so no other one changes `#entries`.
     this.#changed = new Set();
     const reading = this.context.read(async records => {
       // An unsent message does not change its row. Unsent read positions, drafts, settings and edits do.
@@ -111,6 +114,7 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
       ...[summary.last_message, summary.root].flatMap(message => message?.expires_at_ms || []),
       ...levelEndsMs(summary),
     ]);
+    // `refreshAt` takes times by this device's clock.
     this.refreshAt(
       [...endsMs.flat(), ...Object.keys(badgeSteps).map(Number)].map(ms => ms && ms - clockOffsetMs),
       nowMs - clockOffsetMs,

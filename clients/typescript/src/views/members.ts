@@ -65,8 +65,8 @@ export class MemberActivity {
   }
 
   setTyping(isTyping: boolean) {
-    // Whether the others see this user typing. For a start it ends early, so that the event is repeated in
-    // time.
+    // Whether the others see this user typing. While the user types, that counts only for
+    // `TYPING_REPEAT_MS`, so the event is repeated before it expires. A stop is sent only while it is shown.
     const isShown = Date.now() - this.#typingSentAtMs < (isTyping ? TYPING_REPEAT_MS : TYPING_SHOWN_MS);
     if (isShown === isTyping || this.#context.status.state !== "online") return;
     this.#typingSentAtMs = isTyping ? Date.now() : 0;

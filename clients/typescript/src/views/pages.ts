@@ -55,6 +55,8 @@ export class PageLoader {
     // The start of the stored messages. Unset: there are none.
     const min_seq = history.spans[0]?.[0];
     if (history.epoch < epoch || (!min_seq && !this.#isVerified)) return restart;
+
+    // `lastRevision` is the newest revision that is known to exist.
     const lacksChanges = min_seq && (!this.#isVerified || history.revision < history.lastRevision);
     return lacksChanges ? { changed_after_revision: history.revision, min_seq } : missing;
   }
@@ -65,6 +67,7 @@ export class PageLoader {
     epoch: number,
     onDone: (page?: ListMessagesResponse) => void,
   ) {
+    // The timeline lacks nothing, so an earlier failure no longer matters.
     if (!request) this.#last = this.error = undefined;
     if (!request || this.running || this.#context.status.state !== "online") return;
     // If the timeline wants the same request again, the last one has failed or has not helped. It waits for

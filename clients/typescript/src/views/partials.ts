@@ -65,6 +65,7 @@ export class Partials {
     const { client_message_id, offset = 0, text = "", status = "", markdown } = piece;
     // No user id and no other item id contains the separator.
     const id = `${sender_id}/${client_message_id}`;
+    // Only the first piece starts an item. Offsets count UTF-16 code units, as the indexes of strings do.
     if (!offset && !this.#unfinished.has(id))
       this.#begin(id, { conversation_id, sender_id, client_message_id, sent_at_ms: Date.now() });
 
@@ -132,6 +133,7 @@ export class Partials {
       const id = this.#finished.get(item.seq);
       return id ? { ...item, id } : item;
     });
+    // Partial items follow the newest message, so a window of older messages has none.
     for (const [id, partial] of window.position.isAtEnd ? this.#unfinished : []) {
       partial.wasShown = true;
       all.push({

@@ -5,6 +5,8 @@
 // Two values of the device invalidate stored data. The epoch grows when the device misses inbox entries: the
 // messages must be read again. The history generation changes when the cluster's data is rewound, as by a
 // restore: a `seq` may then name another message. So each write carries the generation that the user saw.
+// A partial message is one that a bot is still writing. The leading tab is the one tab that sends the outbox.
+// A row is the conversation's line in the user's list, and only that of a thread has a `root`.
 import type { Delivery, SendOptions, Timeline, TimelineItem, TimelineSnapshot } from "../api.ts";
 import type { Context, Signal } from "../context.ts";
 import type * as contract from "../contract.ts";
@@ -274,6 +276,8 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     const keptSeq = this.#keptSeq ?? -1;
     if (position.isAtEnd && position.from <= keptSeq && keptSeq < window.position.from)
       window = await readAt({ ...position, isAtEnd: false });
+    // Unsent messages follow the newest one, so only a window at the end shows them. `beyondGap` has this
+    // device's acknowledged messages that follow others which the store still lacks.
     const sends = window.position.isAtEnd ? outbox.filter(entry => entry.kind === "send") : [];
     const shown = [...window.messages, ...window.beyondGap];
 
@@ -313,6 +317,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     const news = this.#inFlight?.id === entry.id ? this.#inFlight.delivery : undefined;
     if (entry.files?.some(file => !file.url))
       return news?.state === "preparing" ? news : { state: "preparing", progress: 0 };
+    // The sender stores `firstAttemptMs` before its first attempt, and reports "queued" after a failed one.
     const isSending =
       entry.firstAttemptMs && this.context.status.state === "online" && news?.state !== "queued";
     return { state: isSending ? "sending" : "queued" };
@@ -367,6 +372,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     if (this.isOpen && isOnline && !request) {
       // A stored profile may be outdated: the cluster announces no changes of profiles.
       for (const sender of profiles.keys()) if (!this.#askedUsers.has(sender)) context.fetchProfile(sender);
+      // The limit bounds the memory of a long-lived view. The shown senders are added again at once.
       if (this.#askedUsers.size > ASKED_USERS_MAX) this.#askedUsers.clear();
       for (const sender of profiles.keys()) this.#askedUsers.add(sender);
       // Only members read receipts, and a large group has too many.

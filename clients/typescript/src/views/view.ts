@@ -8,7 +8,7 @@ import { serial, type Timer } from "../tasks.ts";
 
 /** The shortest time between two snapshots: one frame of a screen. */
 const FRAME_MS = 16;
-/** Timers overflow after 24 days. */
+/** Timers overflow after 24 days. A longer wait ends after a day, and that refresh sets the next timer. */
 const TIMER_MS_MAX = 86_400_000;
 
 /** Whether two values of JSON data are equal. A missing field equals an undefined one. */
@@ -110,6 +110,7 @@ export abstract class LiveView<Snapshot> implements View<Snapshot> {
       if (isEqual(snapshot, this.#snapshot)) return;
       this.#snapshot = snapshot;
       this.#publishedAtMs = performance.now();
+      // A listener may add or remove others. The copy skips new ones, and `has` skips removed ones.
       for (const subscription of [...this.#listeners]) {
         try {
           if (this.#listeners.has(subscription)) subscription.listener(snapshot);
@@ -126,6 +127,7 @@ export abstract class LiveView<Snapshot> implements View<Snapshot> {
    */
   #onFailure(error: unknown) {
     if (!this.#failures) this.context.report(error);
+    // With 0 as the present, `refreshAt` accepts the time even if it has already passed.
     if (!(error instanceof CarillonError)) this.refreshAt([Date.now() + retryMs(this.#failures++)], 0);
   }
 

@@ -1,9 +1,13 @@
 //! What narrows an API key beyond its scopes: an expiry time, users and conversations.
+//!
+//! An *entry* is a key's part of the TOML file of API keys. Errors repeat nothing from that file,
+//! because a secret may have been pasted anywhere in it.
 
 use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Maximum number of users of a key, and of conversations.
+/// `contains` searches the list linearly. The error text of `IdPatterns::new` repeats the number.
 const PATTERNS_MAX: usize = 1_000;
 
 /// When an API key expires, and what it is bound to. `Display` writes the lines of its entry.

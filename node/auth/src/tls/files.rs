@@ -126,6 +126,7 @@ impl TlsFiles {
             .as_ref()
             .map(CertificateFiles::read)
             .transpose()?;
+        // The earlier expiry of the two leaf certificates. Those of the CAs do not count.
         let mut expires_at_s = own.expires_at_s(path)?;
 
         // A reload compares these bytes to tell whether any file has changed.
@@ -157,6 +158,8 @@ impl TlsFiles {
         let invalid_ca = |error: VerifierBuilderError| TlsError::new(&self.ca, error);
         let requires_certificate = verifier().build().map_err(invalid_ca)?;
         let closed = server(internal, path, requires_certificate, clock)?;
+        // Operators may use the client port, too, and present their certificate there. Other
+        // clients have none. A certificate that is presented must be valid.
         let allows_certificate = verifier().allow_unauthenticated().build();
         let open = server(public, path, allows_certificate.map_err(invalid_ca)?, clock)?;
         Ok(TlsConfigs {
@@ -224,6 +227,7 @@ fn server(
     Ok(config)
 }
 
+/// Builds `dial`. The node presents `serving` as its client certificate, and trusts only `roots`.
 fn client(
     serving: &LoadedCertificate,
     path: &Path,

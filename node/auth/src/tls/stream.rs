@@ -127,6 +127,7 @@ impl Handshake {
         // the handshake.
         if let Some(certificate) = certificates.and_then(<[_]>::first) {
             let owner = owner_of(certificate, self.tls.clock)?;
+            // The owner must belong to this cluster, and have a role that the port accepts.
             self.tls.admit(self.policy, &owner).map_err(rejected)?;
             // Only this handshake sets the value, so it cannot be set already.
             let _ = self.owner.set(owner);

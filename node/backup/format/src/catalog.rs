@@ -8,6 +8,9 @@
 //! is one after which a restore can replay the log archive. The *cluster version* selects the
 //! formats that all nodes write. A field with `serde(default)` may be missing in the files of an
 //! earlier release.
+//!
+//! The `hash` of a manifest or a checkpoint covers the JSON as it was written, with its fields
+//! sorted by name. So a new field does not invalidate the hashes of older files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -291,6 +294,7 @@ pub struct Checkpoint {
     pub complete_since_number: u64,
     /// The last checkpoint that was not later than its previous one, because the clock was set back.
     #[serde(default)]
+    /// From it on the times only rise, so a search for a time can stop at the first later one.
     pub rising_since_number: u64,
     /// Set if attempts were missed, or the clock has jumped ahead: the last time at which the previous
     /// checkpoint was current, in milliseconds since 1970.

@@ -3,6 +3,9 @@
 //! The keys themselves decide where a chunk ends, as in content-defined chunking. So an inserted key changes
 //! one chunk, and does not shift the ends of all later ones.
 //!
+//! So most chunks keep their names from one backup to the next. A *delta* stores a changed chunk as
+//! its differences from an earlier one. A *slot* is the hash value of an id, and begins each key.
+//!
 //! Stored format: [`MAGIC`], the length of the content (u32, little-endian), and the content,
 //! compressed with zstd. The content is a sequence of keys and values, each preceded by its length
 //! (varint).
@@ -25,6 +28,7 @@ const CONTENT_BYTES_MORE: u64 = 3 << 20;
 /// Content in bytes at which a chunk always ends.
 const CONTENT_BYTES_END: usize = 16 << 20;
 /// Maximum content of a chunk, in bytes. The last value may exceed [`CONTENT_BYTES_END`].
+/// Only readers check this. [`Cutter`] relies on each key with its value being below 16 MiB.
 pub(crate) const CONTENT_BYTES_MAX: usize = CONTENT_BYTES_END + (16 << 20);
 /// zstd level: the fastest that still halves the size.
 const COMPRESSION_LEVEL: i32 = 3;

@@ -67,6 +67,8 @@ impl Chunk {
         let (mut steps, new) = (Steps::default(), &self.content);
         put_bytes(&mut steps.written, b"");
         put_bytes(&mut steps.written, &self.name.0);
+        // `pairs` gives each key with three offsets: of its pair, of its value, and of the next
+        // pair.
         let mut former = pairs(old).peekable();
         for (key, [start, value, end]) in pairs(new) {
             // Both chunks are sorted, so smaller old keys were deleted. A new key gets empty old
@@ -84,6 +86,9 @@ impl Chunk {
         // Apply the delta once as a test. A wrong one would stay unnoticed until a verification or
         // a restore.
         let is_exact = apply(old, &content).is_ok_and(|(_, result)| result == *new);
+        // The delta has its own name, but keeps the slots and the key count of the chunk that it
+        // yields. The threshold trades upload size against a restore that must also read the old
+        // chunk.
         (is_exact && content.len() < new.len() / 2).then(|| Chunk {
             name: ChunkName::of(&content),
             content,
@@ -123,6 +128,7 @@ fn apply<'a>(mut old: &[u8], delta: &'a [u8]) -> Result<(&'a [u8], Bytes), Chunk
         new.extend_from_slice(take(key.varint()?)?);
         new.extend_from_slice(steps.slice()?);
     }
+    // No valid chunk is larger, so a chain of damaged deltas cannot grow the content without limit.
     let fits = new.len() <= CONTENT_BYTES_MAX;
     fits.then(|| (name, new.into())).ok_or(ChunkError::Delta)
 }

@@ -15,7 +15,9 @@ use carillon_core::SLOTS;
 use crate::chunk::{parse_hex, slot_of};
 use crate::{Chunk, ChunkLocation, Cutter, Manifest};
 
-/// The number of stripes. No chunk of a state has keys of two stripes.
+/// The number of stripes. No chunk of a state has keys of two stripes. With daily backups, each
+/// chunk is stored in full every 32 days. More stripes make backups smaller, and restores read more
+/// deltas. It must divide `SLOTS`.
 pub const STRIPES: u16 = 32;
 /// Each backup advances the turn by one stripe for each such interval since the last backup, and by at least
 /// one.
@@ -26,7 +28,8 @@ fn stripe_of(slot: u16) -> u16 {
 }
 
 impl Manifest {
-    /// The [`Self::turn`] of a backup at this time that builds on this one.
+    /// The [`Self::turn`] of a backup at this time that builds on this one. That counter only
+    /// grows. Modulo [`STRIPES`], it is the last stripe that a backup has stored in full.
     pub fn turn_at(&self, at_ms: i64) -> u64 {
         // Rounds, because a schedule is not exact.
         let elapsed_ms = at_ms.abs_diff(self.at_ms) + TURN_INTERVAL_MS / 2;
@@ -83,6 +86,8 @@ impl StateCutter {
             done.extend(self.end());
             self.previous = self.ahead.pop_front().map(|(_, next)| next).filter(is_here);
         }
+        // With a previous chunk, the loop above ends the chunk, and the cutter does so only if it
+        // grows too long. Without one, the cutter chooses the ends by the content.
         self.cutter.has_given_ends = self.previous.is_some();
         let full = self.cutter.push(key, value);
         done.extend(full.map(|chunk| (chunk, self.previous.clone())));

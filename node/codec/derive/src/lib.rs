@@ -7,6 +7,9 @@
 //!
 //! These bytes are on disk and pass between releases, so the generated form must never change.
 //! `write_fields` and `read_fields` must mirror each other.
+//!
+//! The first flag is the lowest bit, and a struct can have 63. A struct without flagged fields has
+//! no varint at all, so its first flagged field changes its form. A reader rejects an unknown flag.
 
 use proc_macro2::{Ident, TokenStream};
 use quote::{format_ident, quote};

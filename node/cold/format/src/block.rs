@@ -5,8 +5,8 @@
 //! number of a message in its conversation.
 //!
 //! A run is the conversation's id, the number of entries, and the entries. An entry is its `seq`
-//! minus that of the previous one in the run, its part, and its value. The size and the checksum of
-//! a block are stored outside it.
+//! minus that of the previous one in the run, its part, and its value. A run's first entry has its
+//! whole `seq`. The size and the checksum of a block are stored outside it.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use carillon_codec::{DecodeError, Reader, put_bytes, put_varint};
@@ -22,7 +22,7 @@ const WHAT: &str = "segment block";
 pub enum Part {
     /// The message itself.
     Message,
-    /// The content before an edit. The first edit is 1.
+    /// The content before an edit. The first edit is 1, because the stored 0 means `Message`.
     Edit(u32),
 }
 

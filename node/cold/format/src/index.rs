@@ -153,7 +153,8 @@ impl Index {
         begin.saturating_sub(1)
     }
 
-    /// Returns the encoded index.
+    /// Returns the encoded index: the blocks, and then the conversations, each list after its
+    /// length. A conversation's last seq is stored as its distance from the first.
     pub fn encoded(&self) -> Bytes {
         let mut out = BytesMut::new();
         put_varint(&mut out, self.blocks.len() as u64);

@@ -58,7 +58,8 @@ impl Default for Writer {
 }
 
 impl Writer {
-    /// Adds an entry.
+    /// Adds an entry. A message sorts before its earlier contents, which sort by their numbers.
+    /// An entry is never split, so a block may exceed [`BLOCK_BYTES`] by one entry.
     ///
     /// # Errors
     /// [`AppendError`]. The segment is then unchanged.
@@ -116,7 +117,7 @@ impl Writer {
     }
 
     /// Ends the current block, so that the next entry starts a new one. Does nothing if the block
-    /// is empty.
+    /// is empty. A caller ends a block early to keep messages that are read together in one block.
     pub fn end_block(&mut self) {
         let Some(first) = self.first.take() else {
             return;
@@ -127,6 +128,7 @@ impl Writer {
             .expect("the buffer has the maximum compressed size");
         stored.truncate(length);
         self.ready.put_slice(&stored);
+        // `push` bounds a block by `BLOCK_BYTES` and one entry of `VALUE_BYTES_MAX`.
         let short = |length: usize| u32::try_from(length).expect("blocks are short");
         self.index.blocks.push(BlockLocation {
             at: self.at,

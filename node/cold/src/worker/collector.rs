@@ -60,7 +60,9 @@ impl SegmentCollector {
     }
 
     /// Deletes unreferenced segments. The next call retries what failed. Their age counts until
-    /// `through`, which on a standby is earlier than now.
+    /// `through`, which on a standby is earlier than now. A *standby* is a read-only copy that
+    /// replays another cluster's log. The caller skips this call while no segment may be deleted:
+    /// see `MetaState::segments_referenced_through`.
     pub async fn collect(&self, through: TimestampMs) {
         match self.collect_old(through).await {
             Ok(0) => {}
@@ -95,6 +97,7 @@ impl SegmentCollector {
         let mut deleted = 0;
         for segment in self.due(unneeded) {
             failpoint::hit("cold.collect");
+            // With `meta`, `delete` checks that no copy of the cluster may need the segment.
             self.cold.delete(segment, self.meta.clone()).await?;
             deleted += 1;
         }
@@ -118,6 +121,7 @@ impl SegmentCollector {
 }
 
 /// The segments that any shard refers to.
+/// Fails unless all shards answer, because a partial set would make needed segments look unused.
 pub async fn referred_to(
     router: &Router,
     deadline: Instant,

@@ -33,6 +33,7 @@ use crate::{ColdError, TIME_SHIFT};
 /// Timeout for loading one range back.
 const REHYDRATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A segment is compacted when one part in this many of its messages has expired.
+/// More parts free the expired messages sooner, and rewrite the others more often.
 const DELETED_PARTS: u64 = 4;
 /// A shard's part of a segment is small below this size, in bytes.
 const SMALL_BYTES: u64 = 1 << 20;
@@ -83,6 +84,7 @@ impl Offloader {
         let uses = read_state(move || read::segment_uses(&reader, slots)).await?;
 
         // An earlier result holds only while the shard has the same slots and messages in the segment.
+        // `checked` has the segments that an earlier pass has found not due.
         let checked = &mut progress.checked;
         checked.retain(|id, then| {
             uses.get(id)
@@ -133,6 +135,8 @@ impl Offloader {
 
             match rehydrated {
                 Ok(ranges) => {
+                    // Loading back has made the offload timers of these conversations due. So
+                    // `offload_shard` writes the messages to a new segment at once.
                     tracing::info!(shard, %segment, ranges = ranges, "rewriting offloaded messages without deleted ones");
                     self.offload_shard(replica).await?;
                 }
@@ -239,7 +243,7 @@ impl Offloader {
     }
 
     /// Loads all messages of a shard in a segment back into its state. Returns the number of
-    /// ranges.
+    /// ranges. A *range* has consecutive messages of one conversation, keyed by the last one.
     async fn rehydrate_segment(
         &self,
         replica: &Arc<dyn LocalReplica>,

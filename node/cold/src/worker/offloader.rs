@@ -131,6 +131,7 @@ impl Offloader {
         let requests = compaction_requests.waiting(replica.shard());
         if is_compaction_due || !requests.is_empty() {
             let is_requested = !requests.is_empty();
+            // The number of segments that are too damaged to compact; `None` if one needs a retry.
             let damaged = self.compact(replica, progress, is_requested).await?;
             // The compaction ends early if this node loses the leadership. Then the requests are not done.
             if let Some(damaged) = damaged
@@ -162,6 +163,7 @@ impl Offloader {
 
         // Each pass of this loop builds one segment. The lock keeps only one in memory on this
         // node.
+        // The position is the index of a timer, and the last collected entry of its conversation.
         let (mut position, mut total) = ((0, Seq(0)), 0);
         while position.0 < due.len() && replica.is_active() {
             let _upload_lock = self.cold.lock_uploads().await;

@@ -32,8 +32,10 @@ async fn needed(router: &Router) -> anyhow::Result<BTreeSet<SegmentId>> {
     Ok(referred_to(router, Instant::now() + QUERY_TIMEOUT).await?)
 }
 
-/// Tries the object store once, and then again while it fails. Removes lost segments that were
-/// repaired or abandoned. Runs until the node stops.
+/// Tries the object store once, and then again while it fails. Takes repaired and abandoned
+/// segments off the list of lost ones. Runs until the node stops.
+///
+/// An operator *abandons* a segment to turn its messages into deleted ones.
 pub async fn watch_cold_tier(cold: Arc<ColdTier>, router: Arc<Router>) {
     cold.probe().await;
     loop {
@@ -61,6 +63,7 @@ pub async fn watch_cold_tier(cold: Arc<ColdTier>, router: Arc<Router>) {
 pub async fn lacks_segments(cold: Option<&ColdTier>, router: &Router) -> anyhow::Result<bool> {
     let mut missing = needed(router).await?;
     if let Some(cold) = cold {
+        // The argument limits the time of the upload, so this lists all segments.
         for present in cold.segments_before(i64::MAX).await? {
             missing.remove(&present);
         }
@@ -97,6 +100,7 @@ pub async fn find_missing_segments(cold: &ColdTier, router: &Router) -> anyhow::
 
 /// Reads the segments that follow `after` at this average rate, and records the damaged ones.
 /// Calls `advance` after each attempt, so that a segment which fails does not hold up the others.
+/// `bytes_per_s` must not be 0; the configuration ensures that.
 ///
 /// # Errors
 /// When a shard or the store does not answer.

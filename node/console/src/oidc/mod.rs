@@ -48,6 +48,7 @@ struct Begun {
     /// Comes back in the ID token, and ties that token to this login.
     nonce: String,
     /// The secret of PKCE.
+    /// The provider first gets its hash, and redeems the code only with the secret itself.
     verifier: String,
     /// The location of the page to return to.
     location: String,
@@ -102,6 +103,8 @@ fn parameter(uri: &Uri, name: &str) -> Option<String> {
 /// The location of a page of the console. `next` is only its fragment, so it cannot name a site.
 fn location(next: &str) -> String {
     let next = next.strip_prefix('#').unwrap_or(next);
+
+    // The result goes into the header `Location`, which must get no control characters.
     let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic());
     if is_plain && next.starts_with('/') && next.len() <= NEXT_BYTES_MAX {
         format!("/#{next}")
@@ -168,6 +171,8 @@ pub(crate) async fn finish(
         Ok((session, location, cookie_name)) => {
             let respond = |_: &ConsoleSession| Redirect::to(&location).into_response();
             let mut response = console.sign_in(session, &connection, respond).await;
+
+            // An age of 0 deletes the cookie of the finished login. That of a failed one expires.
             set_cookie(&mut response, &cookie_name, "", 0);
             response
         }

@@ -34,6 +34,7 @@ use url::Url;
 use crate::oidc::{Begun, CALLBACK_PATH};
 
 /// Maximum number of logins that exchange their codes at the same time.
+/// Any stranger can start an exchange, so further ones fail at once instead of waiting.
 const EXCHANGES_CONCURRENT_MAX: usize = 32;
 
 /// The fields of an OpenID configuration: OpenID Connect Discovery 1.0, section 3.
@@ -176,13 +177,16 @@ impl Provider {
         discovery.await?.map_err(anyhow::Error::msg)
     }
 
-    /// The provider's page at which a person signs in.
+    /// The provider's page at which a person signs in. `begun` has the login's random values:
+    /// `state` ties the callback to the browser, and `nonce` ties the ID token to the login.
     pub(super) async fn authorization_url(&self, begun: &Begun) -> anyhow::Result<String> {
         let found = self.discovered().await?;
         let mut scope = "openid".to_owned();
         for more in self.config.scopes.iter().filter(|more| *more != "openid") {
             scope.extend([" ", more.as_str()]);
         }
+        // PKCE (RFC 7636): the challenge is the SHA-256 of a secret, in base64url. Only the login
+        // that has the secret can exchange the code.
         let challenge = token_digest(&begun.verifier);
         let parameters = [
             ("response_type", "code"),
@@ -283,6 +287,7 @@ impl Provider {
             clock_skew: self.clock_skew,
             ..TokenRules::default()
         };
+        // `Public`: the set comes from a URL, so it must not be trusted with secret keys.
         let keys = TokenKeys::parse(keys, Visibility::Public)?;
         let checked = keys.check(token, &rules, now_s());
         checked.context("the ID token is invalid")?;

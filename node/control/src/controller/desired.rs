@@ -137,6 +137,7 @@ impl Planner<'_> {
 
         let blocked = |desired_move: &DesiredMove| {
             let to = desired_move.to.filter(|to| sources.contains(to))?;
+            // The empty `NewMoves` checks the space without other moves of this plan.
             let blocked = desired_move.reason <= MoveReason::ReplicationFactor
                 && self
                     .space_blocker(to, desired_move.shard_id, &NewMoves::default())
@@ -297,7 +298,8 @@ impl Planner<'_> {
         }
     }
 
-    /// The placement after all running moves.
+    /// The placement after all running moves, from which the solver starts. `node_states` replaces
+    /// the real states of some nodes; an empty map means the cluster as it is.
     pub(super) fn previous(&self, node_states: &BTreeMap<NodeId, NodeState>) -> Assignment {
         let may_lead = |node: &NodeId| match node_states.get(node) {
             Some(node_state) => node_state.may_lead(),
@@ -305,6 +307,7 @@ impl Planner<'_> {
         };
         let placement = |shard: &ShardDescriptor| {
             let running = self.state.moves.get(&shard.shard_id);
+            // A move that is being cancelled leaves the shard where it is.
             let running = running.filter(|running| running.is_active());
             let (replicas, leader) = match running {
                 Some(running) => (running.replicas_after(shard), running.preferred_leader),

@@ -1,8 +1,9 @@
 //! The capacity of nodes: the configured one, or the free space of the disk if that is less. Owns
 //! no state.
 //!
-//! The planner gives this capacity to the solver, and checks it again before each move. The solver
-//! judges only the final placement, but a move copies a replica before another one has left.
+//! The planner gives this capacity to the *solver*, which computes the desired placement, and
+//! checks it again before each move. The solver judges only the final placement, but a move copies
+//! a replica before another one has left. Sizes of shards are rounded to [`SIZE_STEP_BYTES`].
 //!
 //! Invariant: a disk that fills up with other data only prevents new replicas. It never moves
 //! existing replicas away, because they would move back and forth.
@@ -103,9 +104,11 @@ impl Planner<'_> {
         })
     }
 
-    /// Whether a shard needs a new replica that does not fit on the node yet. The moves that free
-    /// the space have the reason of that replica, a repair or a drain. The caller cancels such a
-    /// move if its source stays in the cluster, unless this is true.
+    /// Whether a shard needs a new replica that does not fit on the node yet.
+    ///
+    /// The caller cancels a repair or a drain whose source node stays in the cluster, because such
+    /// a move looks needless. But a move that frees space for another shard's repair or drain has
+    /// that reason, too. So the caller keeps the moves from `node` while this is true.
     pub(super) fn space_is_awaited(&self, node: NodeId) -> bool {
         let factor = self.state.settings.replication_factor as usize;
         let is_leaving = |node| self.node_state(node).is_some_and(NodeState::is_leaving);
@@ -120,7 +123,8 @@ impl Planner<'_> {
         blocker.is_some()
     }
 
-    /// A text that lists the full disks, to append to a shortfall; empty if there are none.
+    /// A text that lists the full disks, to append to the reason why replicas cannot be placed.
+    /// It is empty if there are none.
     pub(super) fn full_disks(&self) -> String {
         let nodes = self.state.map.nodes.iter().map(|node| node.node_id);
         let full: Vec<String> = nodes

@@ -115,6 +115,7 @@ pub fn drain_status(state: &MetaState, observed: &ClusterObservation, node: Node
         }
         // A lost node is done when its replicas are rebuilt elsewhere, and a removed one always is.
         Some(NodeState::Lost) => status.replicas_remaining == 0,
+        // Unlike above, leaderships count here even if the node is unreachable.
         Some(NodeState::Draining) => clients_have_left && status.leaders_remaining == 0,
         None => true,
         Some(_) => false,
@@ -248,6 +249,7 @@ fn restart_violations(
             continue;
         }
         let others = group.voters.iter().filter(|voter| voter.node_id != node_id);
+        // A voter that answers now does not count if its own node is about to stop.
         let reachable =
             |voter: &&Replica| group.is_reachable(**voter) && observed.stays_up(voter.node_id);
         let reachable = others.filter(reachable).count();
@@ -298,10 +300,12 @@ fn decommission_violations(
         });
     }
 
+    // A shortfall is a shard that the solver cannot place as required.
     // Solves the placement as if the node left. The solver keeps a replica on it only if no other
     // node can take that replica. Shortfalls of other shards are not this drain's fault.
     let planner = Planner::new(state, observed);
     let draining = BTreeMap::from([(node_id, NodeState::Decommissioning)]);
+    // The solver fails only on an invalid problem. That gives no shortfalls, and so no violation.
     let solution = planner.solution(&draining).unwrap_or_default();
     for shortfall in solution.shortfalls {
         let shard_id = shortfall.shard_id;

@@ -215,6 +215,8 @@ fn remove_nodes(
     // A huge number cannot keep this loop running: the meta group rejects the removal of the last nodes.
     for _ in 0..change.more_removed_nodes {
         let counts = nodes_by_zone(state);
+
+        // The minimum of the reversed key is the largest zone, and then the highest id.
         let order = |node: &&NodeInfo| Reverse((counts.get(&node.zone).copied(), node.node_id));
         let Some(node) = staying(state).min_by_key(order).map(|node| node.node_id) else {
             break;
@@ -237,6 +239,9 @@ fn start_move(
     if is_running {
         return Ok(());
     }
+
+    // The command checks only the map. Whether the target is up and has free space shows only in
+    // the observation. `NewMoves` is empty, because no other move starts with this one.
     let blocker = if observed.stays_up(to) {
         Planner::new(state, observed).space_blocker(to, shard_id, &NewMoves::default())
     } else {

@@ -118,6 +118,7 @@ impl Forecast {
         }
 
         // Copying is limited by the node that sends most, and by the number of concurrent moves.
+        // The rate limit is for each sender. Valid settings allow at least one move at a time.
         let at_once = u64::from(settings.concurrent_moves_max);
         let busiest_bytes = sent_bytes.into_values().max().unwrap_or(0);
         let copying_s = busiest_bytes
@@ -132,7 +133,7 @@ impl Forecast {
             .max((self.moves.len() as u64).div_ceil(at_once));
         let others = self.splits.len() + self.merges.len() + self.leaders.len().min(1);
 
-        // Splits for size or load have a pause between them.
+        // Splits for size or load have a pause between them, so that the load averages catch up.
         let overfull = self
             .splits
             .iter()

@@ -56,6 +56,8 @@ impl Planner<'_> {
 
     /// Balances the preferred leaders, once no replica moves and the cluster is healthy.
     pub(super) fn plan_even_leaders(&mut self) {
+        // `epoch_changes`: an earlier step of this plan changes the map. A balance that is computed
+        // now would be for a placement that is about to change.
         let moves = self.epoch_changes || !self.state.moves.is_empty();
         if moves || self.starts_moves() || self.rebalance_blocker().is_some() {
             return;
@@ -90,6 +92,7 @@ impl Planner<'_> {
         }
     }
 
+    /// The rank of a node for a shard. The flag compares the pinning, and the number the zone.
     fn leader_rank(&self, shard_id: ShardId, node: NodeId) -> Option<(bool, usize)> {
         let zone = &self.state.map.node(node)?.zone;
         Some(self.constraints.leader_rank(shard_id, node, zone))
@@ -122,10 +125,13 @@ impl Planner<'_> {
                 (rank(*node), Some(*node) != desired_leader, count, *node)
             })?;
         let now = shard.preferred_leader;
+        // An equal rank is no reason for an election. *Unavailable* means unreachable for longer
+        // than a setting allows, so a short restart keeps the preferred leader.
         (self.is_unavailable(now) || rank(best) < rank(now)).then_some(best)
     }
 
     /// The new preferred leader of a shard whose current one may not lead; none if no node may.
+    /// Only active and cordoned nodes may lead. One that is down or stopping is the last choice.
     fn next_preferred_leader(
         &mut self,
         shard: &ShardDescriptor,

@@ -9,6 +9,10 @@
 //!
 //! Invariants: a merge is committed only after every replica of the right shard has persisted
 //! its state; a merge ends in the map only after the left shard's group has committed it.
+//!
+//! A *prepared* shard accepts no changes. Each plan derives its steps from the map and the observed
+//! shards, so it repeats a step until the effect is observed. A *blocker* is a text that tells
+//! operators why something waits. `observed.shards` has only the shards with a leader.
 
 use carillon_types::ids::{NodeId, Replica};
 
@@ -20,7 +24,7 @@ use crate::map::{
 };
 
 /// How long a shard may stay prepared until the merge is committed, in milliseconds. Then it is
-/// released.
+/// released. A larger value lets slower disks finish, but makes clients wait longer.
 pub const MERGE_PREPARE_MS_MAX: i64 = 3_000;
 
 impl Planner<'_> {
@@ -91,6 +95,8 @@ impl Planner<'_> {
             return;
         }
 
+        // `abort_reason` has checked that the shards have equally many replicas. Their nodes
+        // differ, so both searches find one.
         let to = surviving_nodes
             .iter()
             .find(|node| !absorbed_nodes.contains(node))
@@ -121,6 +127,8 @@ impl Planner<'_> {
             self.cancel_merge(merge, &format!("node {to} accepts no replicas"));
             return;
         }
+        // The empty `NewMoves` counts no other move of this plan. There is none, because a move
+        // would have set `epoch_changes`.
         let space_blocker =
             to.and_then(|to| self.space_blocker(to, shard_id, &NewMoves::default()));
         if let Some(why) = space_blocker {

@@ -62,6 +62,7 @@ impl Planner<'_> {
             return;
         }
 
+        // Each step names the log position of the membership for which it was planned.
         let config = meta.config;
         let member = |node: &NodeId| meta.voters.contains(node) || meta.learners.contains(node);
         let registered = self.state.node_states.iter();
@@ -84,6 +85,7 @@ impl Planner<'_> {
                 return;
             }
             // The leader would remove itself, and the group would wait for an election.
+            // If no transfer is possible, the change goes ahead anyway.
             if !voters.contains(&meta.leader) && self.next_meta_leader().is_some() {
                 let text = "the meta group's leader transfers its leadership first".to_owned();
                 self.add_blocker(None, None, text);
@@ -196,6 +198,7 @@ impl Planner<'_> {
     }
 
     /// None if the node must not be a voter.
+    /// A cordoned or stopping node keeps its vote, but gets no new one.
     fn fitness(&self, node: NodeId) -> Option<Fitness> {
         let meta = &self.observed.meta;
         let votes = meta.voters.contains(&node);

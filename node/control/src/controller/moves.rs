@@ -9,6 +9,9 @@
 //! So any other change of members makes a late step harmless. The next plan sees the newer
 //! configuration and returns the move to `CatchingUp`, where it can be cancelled. This file stops a
 //! change of voters in that way.
+//! A *blocker* is a text that tells operators why work waits. A node is *unavailable* once it has
+//! been unreachable for `unavailable_after_ms`; only then is a move to it cancelled.
+//! `propose_change` is for commands that change the map's epoch.
 //!
 //! Invariants: voters are changed only from the recorded configuration; a move finishes only after
 //! the group has committed its new voters; a move that may have changed the voters is never
@@ -60,6 +63,7 @@ impl Planner<'_> {
             self.add_move_blocker(running, why);
             return;
         };
+        // The configuration is joint or not committed yet, so the reported voters are not final.
         if observed.changing {
             self.add_move_blocker(running, "the replicas of its Raft group are changing");
             return;
@@ -143,6 +147,7 @@ impl Planner<'_> {
                 (preferred && reason.is_none())
                     .then(|| format!("the {} has changed", running.reason))
             }
+            // A move that only adds a replica fills the shard up to the replication factor.
             (None, _) => {
                 let factor = self.state.settings.replication_factor;
                 (shard.replicas.len() >= factor as usize)
@@ -163,6 +168,7 @@ impl Planner<'_> {
         if shard.replicas.len() <= factor as usize && !is_for_merge {
             return Some(format!("the replication factor is {factor} again"));
         }
+        // Without a report nothing blocks here, but `plan_move` then takes no step either.
         let observed = self.observed.shards.get(&shard.shard_id)?;
         if !observed.is_reachable(shard.replica_on(node)?) {
             return None;

@@ -59,6 +59,8 @@ impl<'a> Planner<'a> {
             );
             self.add_shard_blocker(shard_id, text);
         } else if state.moves.is_empty() && !self.epoch_changes {
+            // The command names the epoch of the map for which it was planned. If another step of
+            // this plan changed the epoch (`epoch_changes`), the meta group would reject it.
             self.propose_change(MetaCommand::StartMerge(StartMerge {
                 shard_id,
                 absorbed_shard_id,
@@ -101,6 +103,7 @@ impl<'a> Planner<'a> {
                 .map_or(Ok(None), Err);
         };
 
+        // Take the leftmost pair that is as narrow, apart from rounding.
         let width_max = width(*narrowest) + ROUNDING_SLOTS;
         let leftmost = (1..shards.len())
             .find(|right| width(*right) <= width_max && obstacle(*right).is_none());

@@ -22,6 +22,7 @@ use crate::placement::{Assignment, solve};
 
 impl Planner<'_> {
     pub(super) fn plan_new_moves(&mut self, desired: &DesiredPlacement) {
+        // A shortfall is a need of a shard that the solver could not meet.
         for shortfall in &desired.shortfalls {
             let shard_id = shortfall.shard_id;
             let text = format!(
@@ -32,7 +33,8 @@ impl Planner<'_> {
             self.add_shard_blocker(shard_id, text);
         }
         if self.epoch_changes {
-            // The epoch would be outdated when the moves are applied. The next plan starts them.
+            // A move names the map's epoch for which it was planned. An earlier step of this plan
+            // raises the epoch, so the meta group would reject the move. The next plan starts it.
             return;
         }
 
@@ -73,6 +75,7 @@ impl Planner<'_> {
 
     fn balance(&self, desired: &DesiredPlacement) -> Balance {
         Balance {
+            // The placement after all running moves. The empty map overrides no node's state.
             outlook: self.previous(&BTreeMap::new()),
             remaining_moves: desired.moves.len(),
             solves_remaining: BALANCE_SOLVES_MAX,
@@ -132,6 +135,8 @@ impl Planner<'_> {
     }
 
     /// Why moves for rules and for the leader zone wait; none if they do not.
+    /// `reshaping` is set while the settings or the rules ask for splits or merges, which may undo
+    /// such moves.
     fn preference_blocker(&self) -> Option<String> {
         self.health_blocker()
             .or_else(|| self.reshaping.map(str::to_owned))
@@ -311,7 +316,8 @@ impl Planner<'_> {
     }
 }
 
-/// The maximum number of solver calls per plan that check single moves for balance.
+/// The maximum number of solver calls per plan that check single moves for balance. Each call
+/// solves the whole placement. So this bounds the time of a plan, and also its moves for balance.
 const BALANCE_SOLVES_MAX: usize = 8;
 
 /// The placement after the moves for balance that the plan starts.

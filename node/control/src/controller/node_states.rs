@@ -101,6 +101,8 @@ impl Planner<'_> {
 
         let lost = state.lost_nodes_with_replicas();
         let max = state.settings.lost_nodes_max as usize;
+        // `lost` counts the state before this plan. So the plan marks one node, and the next plan
+        // checks the limit again.
         let mut marked_lost = false;
         for node in due {
             // A node without replicas causes no rebuild, so the limit does not apply to it.
@@ -132,6 +134,7 @@ impl Planner<'_> {
         self.propose_change(MetaCommand::SetNodeState(SetNodeState {
             node_id,
             node_state,
+            // So the meta group still checks for too few remaining nodes and too many lost ones.
             forced: false,
             at: self.observed.now,
         }));

@@ -3,7 +3,8 @@
 //!
 //! The replicated state says what should be; the observation says what the nodes report now. It may
 //! be incomplete or outdated. A **configuration** is a Raft group's set of voters and learners,
-//! named by the position of the log entry that set it.
+//! named by the position of the log entry that set it. A **joint** configuration has both the old
+//! and the new voters, and needs a majority of each.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +29,8 @@ pub struct ClusterObservation {
     /// state is no voter.
     pub voters: BTreeSet<ReplicaId>,
     /// How long all nodes that are not lost have supported the next cluster version, in
-    /// milliseconds, as far as this leader knows; 0 if one does not.
+    /// milliseconds, as far as this leader knows; 0 if one does not. The controller finalizes the
+    /// upgrade when this reaches `finalize_upgrade_after_s`.
     pub next_version_ms: u64,
     /// Why the log archive cannot write the checkpoints of a merge now; none if it can, or is off.
     pub archive_blocker: Option<String>,
@@ -45,7 +47,8 @@ pub struct NodeObservation {
     pub unreachable_ms: u64,
     /// The node has reported that it is about to stop.
     pub is_stopping: bool,
-    /// The node has reported that its clock is skewed, so it would transfer leaderships again.
+    /// The node has reported that its clock is skewed. Such a node hands its leaderships to other
+    /// nodes, so a plan chooses it last as a leader.
     pub is_clock_skewed: bool,
     /// The free disk space, in bytes; none if it is unknown.
     pub disk_free_bytes: Option<u64>,

@@ -45,6 +45,8 @@ impl Planner<'_> {
             _ => true,
         };
         let mut moves = self.running_moves();
+
+        // `later_moves` wait for a running move of their shard. `moves` are of the other shards.
         let desired_moves = desired.later_moves.iter().chain(&desired.moves);
         moves.extend(desired_moves.filter(is_expected));
 
@@ -114,6 +116,7 @@ impl Planner<'_> {
             });
         }
 
+        // Each split takes a new shard id, and ids are never reused. A running split has its id.
         let (shards, target) = (state.map.shards.len(), state.shards_target());
         if shards + state.splits.len() + state.shard_ids_left() < target {
             forecast.unmet.push(UnmetGoal {
@@ -223,8 +226,11 @@ impl Planner<'_> {
     /// Where the cluster differs from its settings for a good reason, so that it is no unmet goal.
     fn notes(&self) -> Vec<String> {
         let state = self.state;
+
+        // `counted` leaves out the shards that rules add to isolate slots.
         let (settings, counted) = (&state.settings, state.shards_counted());
         let mut notes = Vec::new();
+        // The error of `next_merge` says why a merge cannot happen.
         let is_fixed = state.is_read_only() && counted != settings.shards_min;
         if let Some(why) = self.next_merge().err().or(is_fixed.then_some(SHARDS_FIXED)) {
             let min = settings.shards_min;

@@ -188,6 +188,8 @@ impl Simulation {
             let Some(next) = self.planner().next_split() else {
                 return;
             };
+            // Without an epoch, the command skips the check for a map that has changed since its
+            // plan. Nothing else changes this copy.
             let command = StartSplit {
                 shard_id: next.shard_id,
                 slot: next.slot,
@@ -261,6 +263,7 @@ impl Simulation {
     }
 
     /// Moves the right shard to the nodes of the left one, and finishes their merge.
+    /// Only replicas on nodes that the left shard lacks move.
     fn finish_merge(&mut self, merge: &Merge) {
         let (shard_id, absorbed_shard_id) = (merge.shard_id, merge.absorbed_shard_id);
         let Some((surviving, absorbed)) = self.state.merging(merge) else {

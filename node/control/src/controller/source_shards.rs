@@ -22,11 +22,13 @@ use crate::map::{
 impl Planner<'_> {
     pub(super) fn plan_source_shards(&mut self) {
         let state = self.state;
-        // There are none in a demoted cluster, and during the steps in which shards must not
-        // change.
+        // There are no first slots in a demoted cluster, and during the steps in which shards must
+        // not change.
         let Some(source_first_slots) = state.standby.as_ref().and_then(Standby::first_slots) else {
             return;
         };
+        // One split or merge runs at a time. After a step that changes the epoch, the commands
+        // below would name an old one, and be rejected.
         if !state.merges.is_empty() || !state.splits.is_empty() || self.epoch_changes {
             return;
         }
@@ -49,6 +51,7 @@ impl Planner<'_> {
             // Check now what would cancel the merge. Otherwise it would start and end in a loop.
             let blocker = moving
                 .or_else(|| self.abort_reason(MergeReason::Source, left, right))
+                // The right shard's replicas must be able to move to the left one's nodes.
                 .or_else(|| self.target_blocker(left, right));
             match blocker {
                 Some(why) => self.add_shard_blocker(
@@ -109,7 +112,8 @@ impl Planner<'_> {
             let space_blocker = || self.space_blocker(*node, shard_id, &NewMoves::default());
             is_new(*node) && self.accepts_more(*node) && space_blocker().is_none()
         });
-        // Fewer replicas help only if the other shard can end up on the same nodes.
+        // Fewer replicas help only if the other shard can end up on the same nodes. So it must have
+        // no reachable node that this one lacks. A shard always keeps a majority of the factor.
         let may_shrink =
             self.state.may_shrink_for_merge(shard) && !other.nodes().into_iter().any(is_new);
         (to.is_some() || may_shrink).then_some(DesiredMove {
@@ -122,6 +126,8 @@ impl Planner<'_> {
 
     /// Starts a move of `move_off_absent_node`, or reports why it waits.
     fn start_before_merge(&mut self, away: &DesiredMove) {
+        // This runs before the solver and before `plan_new_moves`. So the plan has no other new
+        // moves and no desired placement yet, and the defaults stand for both.
         let mut new_moves = NewMoves::default();
         match self.move_blocker(away, &new_moves) {
             Some(blocker) => self.add_blocker(blocker.node_id, blocker.shard_id, blocker.text),

@@ -8,6 +8,10 @@
 //! Invariants: a split finishes only when the new shard has a leader, or its survivor has data,
 //! which proves that the group has applied the split; automatic splits happen one at a time; a split
 //! for size or load starts only when the observed loads are newer than the last split or merge.
+//!
+//! A rule may *isolate* a slot in a shard of its own. The shards that this adds count against
+//! neither `shards_min` nor `shards_max`: `shards_target` adds them, and `shards_counted` subtracts
+//! them. `observed.shards` has only the shards with a leader.
 
 use std::cmp::Reverse;
 
@@ -24,6 +28,7 @@ impl Planner<'_> {
             // If the old shard was recovered during the split, the new one has a single survivor. That
             // replica elects no leader before its own recovery, so it only has to run as a voter.
             let is_applied = match state.survivor_of(split) {
+                // The split waits until the recovery of the old shard has ended.
                 Some(_) if state.recoveries.contains_key(shard_id) => continue,
                 Some(survivor) => self.observed.voters.contains(&survivor.replica_id),
                 None => self.observed.shards.contains_key(&new_shard_id),
@@ -63,6 +68,8 @@ impl Planner<'_> {
         if !reason.is_overfull() {
             self.reshaping = Some("shards are being split");
         }
+        // A split names the map's epoch. It would be rejected after a step of this plan that
+        // changes the epoch.
         if !state.splits.is_empty() || self.epoch_changes {
             return;
         }

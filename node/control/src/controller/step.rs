@@ -3,6 +3,10 @@
 //! The planner only returns these values, and the leader of the meta group executes them. A step
 //! may run twice, late or never, because the next plan starts again from what it observes. A
 //! **configuration** is a Raft group's set of members, named by the log position that set it.
+//!
+//! It is **joint** during a change of the voters, while both the old and the new ones must agree. A
+//! **learner** gets the log and does not vote. The **meta group** is the Raft group with the shard
+//! map. A shard that is **prepared** for a merge accepts no changes, so its clients wait.
 
 use carillon_types::ids::{LogPosition, NodeId, Replica, ShardId, TimestampMs};
 use carillon_types::merge::MergeId;

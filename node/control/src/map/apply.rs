@@ -2,8 +2,10 @@
 //!
 //! The **meta group** is the Raft group with the shard map and the nodes. Each of its replicas
 //! calls [`apply_meta`] for each log entry, so times and random values come in the commands. A
-//! command that was planned for one **epoch** of the map is rejected in another. So changes that no
-//! plan depends on keep the epoch.
+//! command that was planned for one **epoch** of the map is rejected in another. So a change that
+//! no plan depends on may keep the epoch, as those of stores and filters do. A needless new epoch
+//! is safe, but rejects the planned commands in flight. The join token, the canary and the cluster
+//! version raise it, too.
 //!
 //! Invariants: a cluster is created once; `epoch` grows with every change of the map, of a node's
 //! state or of a setting, and with the start and end of every move; a rejected command changes
@@ -66,9 +68,12 @@ impl MetaState {
     /// the replication factor. A replica that a move may still remove does not count.
     /// The controller uses it to tell a shard that has lost a replica from one that is still
     /// growing.
+    /// Call it whenever a move ends or the settings change.
     fn update_replicas_reached(&mut self) {
         let staying = |shard: &ShardDescriptor| {
             let running = self.moves.get(&shard.shard_id);
+
+            // A move that also adds a replica leaves the number unchanged.
             let shrinks = running.is_some_and(|running| running.add.is_none());
             shard.replicas.len() as u32 - u32::from(shrinks)
         };
@@ -289,6 +294,8 @@ fn initial_state(mut command: CreateCluster) -> Result<MetaState, MetaCommandErr
         }
     }
 
+    // `checked_map` has sorted the nodes by id, and checked that the shards have the ids from 1
+    // without gaps. The next ids below rely on both.
     let last_node = map.nodes.last().map_or(0, |node| node.node_id.0);
     let replicas = map.shards.iter().flat_map(|shard| &shard.replicas);
     let last_replica = replicas.map(|replica| replica.replica_id.0).max();
@@ -401,6 +408,7 @@ fn rotate_join_token(
     Ok(state.updated(changed))
 }
 
+/// Sets or clears the *canary*: the first node with a change, to which only chosen clients connect.
 fn set_canary(
     state: &mut MetaState,
     SetCanary { canary, at }: SetCanary,

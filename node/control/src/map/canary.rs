@@ -27,7 +27,7 @@ pub struct Canary {
     pub percent: u32,
     /// The Kubernetes operator has set the canary, and will clear it.
     pub is_managed: bool,
-    /// The canary has no effect from this time on, so it does not depend on its caller.
+    /// The canary has no effect from this time on. So it also ends if its caller never clears it.
     pub expires_at: TimestampMs,
 }
 
@@ -42,7 +42,7 @@ pub struct SetCanary {
 
 impl Canary {
     /// Whether a client belongs to the canary. `app` is the text with which it names its app and its
-    /// SDK.
+    /// SDK, as words of the form `name/version` between spaces.
     pub fn includes(&self, user: &UserId, app: &str) -> bool {
         // A version must end at a separator: `acme/2.1` matches `acme/2.1.3`, but not `acme/2.10`.
         let is_version = |word: &str, version: &String| {

@@ -3,6 +3,9 @@
 //! The **meta group** is the Raft group with the shard map and the nodes. An error is encoded in
 //! the reply to the node that proposed the command, so a tag never changes. Operators read the
 //! texts, which therefore say what to do.
+//!
+//! A new error needs an unused tag; the tags need not be in order. Nodes of the previous release
+//! cannot decode it, so only a newer cluster version may cause it.
 
 use carillon_codec::{Decode, Encode};
 use carillon_types::ids::{Epoch, NodeId, ReplicaId, ShardId};
@@ -336,7 +339,8 @@ pub enum MetaCommandError {
         /// What is wrong, and what to do.
         why: String,
     },
-    /// Another caller manages what the command would change.
+    /// Another caller, such as the Kubernetes operator, manages what the command would change, and
+    /// would set it back.
     #[error(
         "{manager} manages {what}; make the change there, or force it if that manager no longer runs"
     )]

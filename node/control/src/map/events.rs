@@ -4,6 +4,14 @@
 //!
 //! The **meta group** is the Raft group with the shard map. Its state stores the events in encoded
 //! form, so a tag never changes. The order of the tags and their gaps have no meaning.
+//!
+//! A *standby* is a read-only cluster that replays the log archive of its *source*. A *promotion*
+//! makes it accept writes, and a *demotion* stops the writes of the source for that. The *claim* is
+//! the file in the archive's store that names the one cluster that continues.
+//!
+//! The *ledger* lists erasures, deleted accounts, bans and revocations in an object store, so that
+//! a restore applies them again. The *canary* is the first node with a change; only chosen clients
+//! connect to it.
 
 use std::collections::VecDeque;
 use std::fmt;

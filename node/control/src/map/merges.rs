@@ -13,6 +13,8 @@
 //! The merges are part of the meta group's state. Invariants: shards in a merge are not split, and
 //! move only to be colocated; from `Preparing` to `Committing`, both shards have the replicas of
 //! the map, on the same nodes; merge ids are never reused.
+//!
+//! The numbers of the steps and reasons are stored in that state, so they must not change.
 
 use std::fmt;
 
@@ -64,7 +66,7 @@ pub enum MergeReason {
     Requested = 1,
     /// The cluster has more shards than `shards_min`, and both are small.
     Small = 2,
-    /// The source of this standby has merged them.
+    /// This cluster is a standby, and the cluster whose logs it replays has merged them.
     Source = 9,
 }
 

@@ -1,6 +1,10 @@
 //! Moves of replicas between nodes. Each step of a move is replicated before it is carried out, so
 //! a new leader of the meta group can continue the move.
 //!
+//! The **meta group** is the Raft group that stores the shard map, and the **controller** runs on
+//! its leader. A **learner** gets the log, but does not vote. A **standby** is a cluster that
+//! replays the log archive of another one.
+//!
 //! A **configuration** identifies the members of a Raft group by the log position that set them.
 //! The controller's request to change the voters may arrive late, and the group rejects it in any
 //! other configuration.

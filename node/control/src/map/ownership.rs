@@ -51,8 +51,9 @@ pub struct Ownership {
     pub fork: Option<u64>,
     /// The checkpoint that the cluster has last begun to write in that directory.
     pub reserved: ReservedCheckpoint,
-    /// The reservation that a lower number has last replaced. The nodes may return to its store, or
-    /// the listing was outdated.
+    /// The reservation that a lower number has last replaced. The number falls if the nodes get
+    /// another store, or read an outdated listing. The higher checkpoints may then appear again,
+    /// and must not look like those of a copy.
     pub displaced: ReservedCheckpoint,
     /// The URLs of the stores of the last requested backups, oldest first.
     pub backup_stores: VecDeque<String>,
@@ -275,6 +276,8 @@ impl Ownership {
     }
 
     /// Judges a marker in a store.
+    /// A higher generation gives [`Verdict::Taken`], but defeats this cluster only if it is in a
+    /// contest already: see `record_contest`.
     pub fn judge_marker(&self, marker: Marker) -> Verdict {
         match marker {
             _ if marker.generation() < self.generation => Verdict::Old,
@@ -344,7 +347,8 @@ impl Ownership {
         self.contest.is_some() || now < self.deletes_from
     }
 
-    /// Checks that the cluster may delete in a store with these markers, which must be in order.
+    /// Checks that the cluster may delete in a store with these markers, which must be in
+    /// ascending order.
     ///
     /// # Errors
     /// When a copy of the cluster may need the objects.
@@ -427,6 +431,7 @@ impl Ownership {
                 if number < reserved.number {
                     self.displaced = reserved.clone();
                 }
+                // Attempts at the same number keep their hashes: any of them may be in the store.
                 if reserved.number != number {
                     reserved.hashes.clear();
                 }

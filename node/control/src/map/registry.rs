@@ -5,6 +5,9 @@
 //! Neither changes the other's part. Invariants: every registered node has exactly one state, and a
 //! [`DrainStart`] while it drains; a node id and its identity belong together permanently; node ids
 //! grow and are never reused.
+//!
+//! An *identity* is a random text that a node creates when its disk is empty. So a node with a new
+//! disk joins as a new node.
 
 use std::fmt;
 
@@ -39,7 +42,8 @@ pub enum NodeState {
     Draining = 3,
     /// The node transfers everything, including its replicas, before it is removed.
     Decommissioning = 4,
-    /// The node is lost for good, and its replicas are rebuilt on other nodes.
+    /// The node is not expected back, and its replicas are rebuilt on other nodes. The controller
+    /// may activate it again if it returns.
     Lost = 5,
 }
 

@@ -1,6 +1,9 @@
 //! The replies to the commands of the meta group.
 //!
-//! The **meta group** is the Raft group with the shard map, whose **epoch** grows with each change.
+//! The **meta group** is the Raft group with the shard map. The map's **epoch** is its version: a
+//! command that was planned on an older one is rejected. Changes that no plan depends on may keep
+//! the epoch, so it does not tell whether a command had an effect.
+//!
 //! A repeated command succeeds, and `existed` or `changed` tells the caller that it had no effect.
 //! [`MetaReply`] is the form that travels between nodes; callers convert it to their command's
 //! type.

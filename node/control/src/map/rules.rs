@@ -6,7 +6,8 @@
 //! begin. To isolate slot 7, the cuts are 7 and 8.
 //!
 //! Invariants: the rules are sorted by name, and no two have the same one; the nodes of a rule are
-//! sorted; rules of the same slot name the same nodes, or none.
+//! sorted; rules of the same slot name the same nodes, or none. [`PlacementRules::insert`] keeps
+//! the order. The command that changes the settings checks the rest, and the limits below.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -282,7 +282,7 @@ const SHARD_COMMANDS_PER_S_MIN: u32 = 100;
 const SHARD_COMMANDS_PER_S_MAX: u32 = 1_000_000;
 
 impl ClusterSettings {
-    /// Validates the settings.
+    /// Validates the numbers. `check_zones` in `apply/settings.rs` checks the preferred zones.
     ///
     /// # Errors
     /// [`ClusterSettingsError`] names the first setting that is out of range.

@@ -42,6 +42,7 @@ pub struct Split {
 }
 
 /// The reason for a split.
+/// The numbers are tags in the stored form, so they never change. They need not be consecutive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
 pub enum SplitReason {
     /// An operator requested it.
@@ -55,6 +56,7 @@ pub enum SplitReason {
     /// A placement rule requires it.
     Rule = 5,
     /// The source of this standby has split it.
+    /// A standby is a read-only cluster that replays the logs of another one, its source.
     Source = 9,
 }
 

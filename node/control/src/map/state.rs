@@ -8,6 +8,11 @@
 //! A **demotion** stops a cluster's writes, so that its standby can take over. A **recovery**
 //! rebuilds a shard without quorum from one replica. It may lose acknowledged data, which is a
 //! **rewind**. The **ledger** lists the erasures and bans that a restore must apply again.
+//!
+//! A **claim** is a file in the archive's store that names the one cluster that continues as the
+//! primary. The **canary** is a node that gets a change first, and serves only chosen clients. The
+//! **manager**, such as the Kubernetes operator, declares settings that other callers must not
+//! change. A placement rule can **isolate** a slot in a shard of its own.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -109,8 +114,10 @@ pub struct MetaState {
     /// When the last split or merge ended; 0: none has.
     pub last_split_at: TimestampMs,
     /// When the last split for size or load ended; 0: none has since `shards_min` was lowered.
+    /// Automatic merges pause for a while after it.
     pub overfull_split_at: TimestampMs,
     /// When the last cancelled merge ended; 0: none has.
+    /// The controller pauses after it, before it starts another merge.
     pub merge_cancelled_at: TimestampMs,
     /// The running recoveries, by shard.
     pub recoveries: BTreeMap<ShardId, Recovery>,
@@ -253,6 +260,8 @@ impl MetaState {
         if !self.exists() || self.is_standby() {
             return String::new();
         }
+        // The value of the source holds only until this cluster's own first rewind after the
+        // promotion.
         let promotion = self.promotion.as_ref();
         let promotion = promotion.filter(|promotion| promotion.rewound_at == self.rewound_at);
         let inherited = promotion.and_then(|promotion| promotion.history_generation.clone());
@@ -406,6 +415,7 @@ impl MetaState {
 
     /// The number of splits that are still possible, because shard ids are never reused.
     pub fn shard_ids_left(&self) -> usize {
+        // The ids run from 1 through `SHARDS_MAX`, because 0 is the meta group.
         (SHARDS_MAX + 1).saturating_sub(self.next_shard_id.0) as usize
     }
 

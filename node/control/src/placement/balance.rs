@@ -18,7 +18,8 @@ use super::PlacementEligibility;
 use super::layout::{Layout, NodeAt, Scope, Search, ShardAt, Target};
 use super::swap::best_swap;
 
-/// The maximum number of a node's shards to compare once a beneficial move is found.
+/// The maximum number of a node's shards to compare once a beneficial move is found. More would
+/// find better moves, and make each step slower.
 const SHARDS_EXAMINED_MAX: usize = 64;
 /// The maximum number of moves per replica in one run: a safety limit far above typical values.
 const MOVES_PER_REPLICA_MAX: usize = 16;
@@ -154,6 +155,8 @@ fn best_move(layout: &Layout, scope: Scope, node: NodeAt) -> Option<Move> {
 
 /// The move of this replica to its best target; none unless it lowers the objective.
 fn move_of(layout: &Layout, shard: ShardAt, node: NodeAt) -> Option<Move> {
+    // Balance must not unpin the replica, worsen its spread over zones, or empty the leader's zone.
+    // `Narrow` examines only the lightest nodes, because this move is optional.
     let allowed = |zone| layout.may_balance(shard, node, zone);
     let target = layout.best_target(shard, Search::Narrow, allowed)?;
     let gain = layout.gain_of_removing(shard, node);

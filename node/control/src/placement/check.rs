@@ -4,6 +4,10 @@
 //! The solver, which places replicas of shards on nodes, calls [`check`] first. It relies on the
 //! result: it finds nodes by binary search, and divides by their weights. The limits bound its
 //! running time, and keep its integer arithmetic from overflowing.
+//!
+//! A node's *weight* is its share of the replicas, relative to the other nodes. The *minimum gain*
+//! is the imbalance, in percent of a node's mean usage, that is tolerated before a replica or a
+//! leader moves.
 
 use carillon_types::ids::{NodeId, ShardId};
 use thiserror::Error;

@@ -24,6 +24,7 @@ use super::objective::{Amounts, Price, pressure, price, scale, signed};
 use super::{Assignment, Constraints, Fit, PlacementEligibility, Shard};
 
 /// The maximum number of nodes with free capacity to examine in a zone, starting with the lightest.
+/// This limit and the next bound the time of a search, which may then miss the best target.
 const NODES_EXAMINED_MAX: usize = 32;
 /// The maximum number of zones with free capacity to examine, starting with the one that has the
 /// lightest node.
@@ -44,7 +45,7 @@ pub(super) type ZoneAt = usize;
 pub(super) struct NodeUse {
     pub(super) node_id: NodeId,
     pub(super) zone: ZoneAt,
-    /// The position of its zone among the preferred leader zones.
+    /// The position of its zone among the preferred leader zones; `usize::MAX` for other zones.
     pub(super) zone_rank: usize,
     pub(super) is_exclusive: bool,
     pub(super) is_unreachable: bool,
@@ -248,6 +249,8 @@ impl Layout {
         there.filter(|node| Some(**node) != without).count()
     }
 
+    /// Adds a replica to a node that has none of the shard. The caller checks that, and the node's
+    /// capacity.
     pub(super) fn add_replica(&mut self, shard: ShardAt, node: NodeAt) {
         self.remove_from_light(node);
         let to = &mut self.nodes[node];
@@ -266,6 +269,7 @@ impl Layout {
         self.add_to_light(node);
     }
 
+    /// Removes a replica, which the node must hold. The shard's `leader` stays as it is.
     pub(super) fn remove_replica(&mut self, shard: ShardAt, node: NodeAt) {
         self.remove_from_light(node);
         let from = &mut self.nodes[node];
@@ -310,7 +314,8 @@ impl Layout {
     }
 
     /// The decrease of the objective when two replicas are swapped; none if it does not decrease,
-    /// or if capacity is missing.
+    /// or if capacity is missing. The shard `away` moves from `heavy` to `light`, and `back` moves
+    /// the other way.
     pub(super) fn gain_of_swapping(
         &self,
         (away, heavy): (ShardAt, NodeAt),
@@ -345,7 +350,7 @@ impl Layout {
         self.constraints.replicas_per_node_max as usize
     }
 
-    /// The lightest active nodes of a zone and of up to `max` other zones.
+    /// The `max` lightest active nodes of a zone, and as many of each of up to `max` other zones.
     pub(super) fn lightest(&self, zone: ZoneAt, max: usize) -> impl Iterator<Item = NodeAt> {
         let others = self.light_zones.iter().map(|(_, zone)| *zone);
         let others = others.filter(move |other| *other != zone).take(max);

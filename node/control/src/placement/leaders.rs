@@ -99,7 +99,7 @@ impl Leaders<'_> {
         }
     }
 
-    /// No active replica of the shard has a better rank than the node.
+    /// No active replica of the shard has a better rank than the node. A lower rank is better.
     fn may_be_leader(&self, shard: ShardAt, node: NodeAt) -> bool {
         let layout = &*self.layout;
         let rank = layout.leader_rank(shard, node);
@@ -163,7 +163,10 @@ impl Leaders<'_> {
     }
 
     /// Applies chains, shortest first, until none improves the sum.
+    /// `Scope::New` changes only new leaders, and `Scope::All` also previous ones. The layout runs
+    /// them in this order, and only the first if it merely repairs.
     fn even_out(&mut self, scope: Scope) {
+        // `active`, the number of active nodes, is at least 1.
         let mean = LEADER * self.layout.shards.len() as u128 / self.layout.active;
         let percent = u128::from(self.layout.constraints.gain_percent_min);
         // A chain gains about twice the difference between its ends. So this threshold lets

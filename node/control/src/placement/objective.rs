@@ -10,7 +10,8 @@
 //! load and number of replicas. A node's usage is the sum of its replicas' demands, so `usage ≤
 //! SHARE_ALL`. The imbalance is `Σ over nodes: scale × Σ over dimensions: IMPORTANCE × usage²`,
 //! with `scale = mean weight / weight`. The largest term is `2^30 × 2^8 × 2^72`, which fits into a
-//! `u128`.
+//! `u128`. Its factors are the scale, `IMPORTANCE` and `usage²`. A [`ValidProblem`] has weights
+//! from 1 to 10,000, so no weight divides by 0, and a scale is below `2^14 × SCALE_ONE`.
 //!
 //! Invariant: the gain of a change is exactly the decrease of the objective. So a change that was
 //! made has no further gain.
@@ -26,7 +27,7 @@ const SHARE_ALL: u128 = 1 << 36;
 /// The weights of an imbalance in bytes, load and number of replicas. Imbalances count squared: 1 %
 /// in bytes counts as much as 4 % in load or 16 % in replicas.
 const IMPORTANCE: Amounts = [256, 16, 1];
-/// The scale of a node with the mean weight.
+/// The scale of a node with the mean weight: 1 as a fixed-point number.
 pub(super) const SCALE_ONE: u128 = 1 << 16;
 
 /// A shard's contribution to the objective.
@@ -53,7 +54,8 @@ pub(super) fn scale(checked: &ValidProblem<'_>) -> impl Fn(&Node) -> u128 {
     move |node| (SCALE_ONE * sum / (count * u128::from(node.weight))).max(1)
 }
 
-/// Returns a function for a shard's price, given the number of active nodes.
+/// Returns a function for a shard's price, given the number of active nodes. `active` is a divisor,
+/// so the caller passes at least 1.
 pub(super) fn price(checked: &ValidProblem<'_>, active: u128) -> impl Fn(&Shard) -> Price {
     let amounts = |shard: &Shard| {
         [

@@ -5,6 +5,9 @@
 //! replica in the **leader zone**, so that it can be led there. The solver's repair phase calls
 //! this module. `leaving` is a node whose replica is about to be replaced.
 //!
+//! `Search::Wide` examines more of the equally light nodes than a search for balance does, but
+//! skips the nodes that exclude the shard. Only `Search::Anywhere` examines those.
+//!
 //! This module owns no state. No preference leaves a shard with fewer healthy replicas, and only a
 //! pin may worsen its spread over the zones.
 
@@ -17,7 +20,8 @@ impl Layout {
         Fit::of(is_pinned, self.nodes[node].is_exclusive)
     }
 
-    /// As [`Constraints::leader_rank`](super::Constraints::leader_rank).
+    /// As [`Constraints::leader_rank`](super::Constraints::leader_rank). Lower is better: pinned
+    /// nodes come first, then the order of the preferred zones.
     pub(super) fn leader_rank(&self, shard: ShardAt, node: NodeAt) -> (bool, usize) {
         let is_pinned = self.fit(shard, node) == Fit::Pinned;
         (!is_pinned, self.nodes[node].zone_rank)

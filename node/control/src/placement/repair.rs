@@ -9,6 +9,10 @@
 //! make worse, so repetition ends. The numbers of missing replicas, of replicas on lost nodes and
 //! on decommissioning ones only decrease. After them, each step improves one goal and keeps those
 //! with a higher priority.
+//!
+//! An *exclusive* node is reserved for the shards that are pinned to it, and *excludes* all others.
+//! `needed_target` takes one only if no other node has capacity. `Search::Wide` also examines all
+//! nodes that tie with the lightest. `leaving` is the node whose replica is being replaced.
 
 use std::cmp::Reverse;
 
@@ -19,6 +23,7 @@ use super::{Fit, PlacementEligibility, displace, preferences};
 pub(super) fn remove_surplus(layout: &mut Layout) {
     for shard in 0..layout.shards.len() {
         while layout.shards[shard].replicas.len() > layout.replication_factor {
+            // The filter accepts each replica as a candidate.
             let Some(node) = preferences::least_needed(layout, shard, |_| true) else {
                 break;
             };
@@ -147,6 +152,7 @@ fn spreading_move(layout: &Layout, shard: ShardAt) -> Option<(NodeAt, Target)> {
     let crowd = |zone| layout.in_zone(shard, zone, None);
     let crowd_of = |node: &NodeAt| crowd(layout.nodes[*node].zone);
     let replicas = layout.shards[shard].replicas.iter().copied();
+    // A pin has priority over the spread, so a pinned replica stays.
     let replicas = replicas.filter(|node| layout.fit(shard, *node) != Fit::Pinned);
     // The replica with the largest key goes. The most crowded zone counts first, then a node that
     // excludes the shard. Then come a node that is not cordoned, a follower, and the most used

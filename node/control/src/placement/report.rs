@@ -78,6 +78,7 @@ fn placement(layout: &Layout, shard: ShardAt) -> Placement {
     let leader = layout.shards[shard].leader.map(node_id);
     let replicas = layout.shards[shard].replicas.iter();
     let mut replicas: Vec<NodeId> = replicas.map(|node| node_id(*node)).collect();
+    // `false` sorts first, so the leader precedes the other nodes, which follow by id.
     replicas.sort_by_key(|node| (Some(*node) != leader, *node));
     Placement {
         replicas,
@@ -123,7 +124,8 @@ fn reason(layout: &Layout, shard: ShardAt) -> ShortfallReason {
             free_bytes_max: u64::try_from(free).unwrap_or(u64::MAX),
         },
         // A node has the space, so only the limit of replicas can have kept the solver from using
-        // it.
+        // it. Zones and exclusive nodes are no reason: for a missing replica, the solver falls back
+        // to any zone and to exclusive nodes.
         Some(_) => ShortfallReason::TooManyReplicas {
             max: layout.constraints.replicas_per_node_max,
         },

@@ -11,11 +11,12 @@ use super::NodeReport;
 use crate::map::NODE_TEXT_BYTES_MAX;
 use crate::placement::Zone;
 
-/// A node with fewer streams is never crowded.
+/// A node with fewer streams is never crowded. Each redirect costs a client a reconnect.
 const CROWDED_STREAMS_MIN: u32 = 6;
 /// A group is balanced while each node is within this share of the mean, or within one stream.
 const TOLERANCE: f64 = 0.1;
-/// The share of its excess that a node redirects in a second. The reports are about a second old.
+/// The share of its excess that a node redirects in a second. The reports are about a second old,
+/// so a node that redirected all of it would act twice on the same excess.
 const GAIN: f64 = 0.5;
 /// A zone is far if its round trip exceeds the shortest one by half, and by this time. So jitter
 /// does not separate the zones of one region.
@@ -167,6 +168,8 @@ fn mean_streams(nodes: &[(NodeId, &NodeReport)]) -> f64 {
 
 /// Removes the other nodes that cannot get down to the mean, and returns the mean of the rest. A busy
 /// zone would otherwise put all other nodes below the mean, however uneven they are.
+/// A node keeps its bound streams, so they are its minimum. Each removal changes the mean, so the
+/// loop repeats. `me` always stays, so the list is never empty.
 fn remove_full_nodes(nodes: &mut Vec<(NodeId, &NodeReport)>, me: NodeId) -> f64 {
     loop {
         let (count, mean) = (nodes.len(), mean_streams(nodes));

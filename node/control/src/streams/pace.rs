@@ -14,6 +14,7 @@ const TRIAL_S_MIN: u64 = 5;
 /// The minimum number of redirects in a trial. Fewer may fail by chance.
 const TRIAL_REDIRECTS_MIN: u32 = 20;
 /// A trial succeeds if the difference to the lightest node falls by one for this many redirects.
+/// A redirect that works lowers it by up to two. A larger number tolerates more futile redirects.
 const REDIRECTS_PER_PROGRESS_MAX: u32 = 4;
 /// A slow trial redirects one of this many streams in a second, and at least one.
 const SLOW_PARTS: u32 = 200;
@@ -43,8 +44,10 @@ pub(super) struct Pace {
 impl Pace {
     /// The maximum number of redirects in this second. `lightest` is `None` while this node is not
     /// crowded.
+    /// Otherwise it is the number of streams of the lightest node. `streams` is that of this node.
     pub fn allowance(&mut self, streams: u32, lightest: Option<u32>, now_s: u64) -> usize {
         let Some(lightest) = lightest else {
+            // The pause stays, so a node that is crowded again soon does not escape it.
             (self.trial, self.is_fast) = (None, false);
             return 0;
         };

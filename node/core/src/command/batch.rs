@@ -5,6 +5,8 @@
 //! Numbers are big-endian. [`BatchReader`] decodes the commands. Their ids and contents are slices
 //! of the log entry's memory.
 //!
+//! Batches stay in logs and archives, so later releases must still read this format.
+//!
 //! The time and the settings come from the leader, so that all replicas apply the commands alike.
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -99,9 +101,9 @@ pub fn encode_batch(batch_context: BatchContext, at: TimestampMs, commands: &[By
     batch.freeze()
 }
 
-/// Whether the batch holds an exclusive command, which must be alone in its batch. So only the tag
-/// of the first command is read. Returns false for a batch that is cut off; [`BatchReader`] reports
-/// that damage.
+/// Whether the batch holds an exclusive command: one after which the node must read the state
+/// before any other command changes it. It is alone in its batch, so only the first tag is read.
+/// Returns false for a batch that is cut off; [`BatchReader`] reports that damage.
 pub fn is_exclusive_batch(batch: &[u8]) -> bool {
     let header = batch.first().map_or(0, |first| header_bytes(*first));
     let Some(rest) = batch.get(header..) else {
@@ -123,6 +125,8 @@ pub fn offloaded(batch: Bytes) -> Result<Vec<SegmentId>, DecodeError> {
     let mut segments = Vec::new();
     while batch.remaining_commands > 0 {
         let bytes = batch.read_bytes()?;
+        // A command may be wrapped with a number, so that a resent copy takes effect once. Its own
+        // tag follows that wrapper.
         let (_, command) = Numbered::split(&bytes);
         if command.first() == Some(&Offload::TAG)
             && let Command::Offload(offload) = Command::decode(&bytes.slice_ref(command))?

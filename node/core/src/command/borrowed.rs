@@ -2,6 +2,7 @@
 //!
 //! Each struct has the tag and the field order of its owned command, so both encode to the same
 //! bytes. A shard decodes only the owned form. A change of one form must change the other, too.
+//! The tests in `node/core/tests/codecs` encode both forms.
 
 use bytes::{Bytes, BytesMut};
 use carillon_codec::Encode;

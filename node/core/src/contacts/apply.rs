@@ -60,6 +60,8 @@ pub(crate) fn recipient_policy(
         Some(who) if who.includes(is_contact) => Ok(()),
         Some(_) => Err(CommandError::NotAContact),
     };
+    // Without a relation the conversation is new, and the users are strangers. The message stores
+    // none: a conversation without a relation counts as open.
     let Some(mut relation) = keys.relation().get(view) else {
         return check_first(false).map(|()| RecipientPolicy::default());
     };
@@ -199,10 +201,12 @@ impl Apply for ChangeRelation {
 /// Records a contact request or its acceptance. Returns whether it gets a system message: an
 /// acceptance always does, a pending request never, and a new one at most once a week.
 fn request(relation: &mut Relation, side: Side, now: TimestampMs) -> bool {
+    // Each array has one item for each user, indexed by `Side`.
     if std::mem::replace(&mut relation.requested[side as usize], true) {
         return false;
     }
     if relation.requested[side.other() as usize] {
+        // The users are contacts now, so a request after a later deletion is announced again.
         relation.announced_at = [None; 2];
         return true;
     }
@@ -283,6 +287,7 @@ impl Apply for UpdateContact {
                 state,
                 block_mode,
             }) => {
+                // Changes may arrive out of order, so both setters ignore an older version.
                 record.set_state(state, version, cx.at);
                 record.set_block(block_mode, version, cx.at);
                 if !record.is_listed() {

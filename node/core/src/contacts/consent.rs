@@ -51,7 +51,8 @@ pub enum Admission {
     Add = 1,
     /// The member may only invite the user.
     Invite = 2,
-    /// The user blocks the member, who must see an invitation that the user never gets.
+    /// The user blocks the member, who must not learn that. So the member sees an invitation, which
+    /// the user never gets.
     Withhold = 3,
 }
 
@@ -62,7 +63,7 @@ pub struct Consent {
     pub invite: Vec<UserId>,
     /// The users who answer [`Admission::Withhold`].
     pub withhold: Vec<UserId>,
-    /// The member's credential, with which the invitations end.
+    /// The credential with which the member has called. The invitations end if it is revoked.
     pub credential: Credential,
 }
 

@@ -83,7 +83,9 @@ pub enum RelationChange {
 /// A user's contact state and block of another user, as of a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct ContactStatus {
-    /// The version. It increases with each change between the same two users.
+    /// The version. It increases with each change between the same two users. It has this type
+    /// because the relation's shard takes it from the clock of its message ids. It need not name a
+    /// message.
     pub version: MessageId,
     /// The contact state.
     pub state: ContactState,

@@ -7,6 +7,10 @@
 //! `.today()` follows from the present settings, which may differ from those at the send. A *dedup
 //! record* maps a sender's own id of a message to its position, and is pruned after some time. The
 //! *head* is the conversation's summary record.
+//!
+//! A *countable* entry is a user's message, and the others are system messages. A small group
+//! delivers entries to *inboxes*, each user's list of news. Members of a *large group* read its
+//! timeline instead. A *shadow block* hides a sender's messages without telling the sender.
 
 mod user;
 
@@ -95,6 +99,7 @@ pub fn explain_in_conversation(view: &impl ReadView, question: &Question) -> Exp
         is_channel: head.is_channel,
         // The marker is the last entry that all inboxes have. It exists only while entries wait.
         is_in_outbox: outbox_marker(view, conversation).is_some_and(|through| through < seq),
+        // The group has become large or small since the entry, so `way` may be wrong.
         was_resized: head.resized_seq > seq,
     });
     explanation

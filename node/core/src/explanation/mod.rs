@@ -52,7 +52,7 @@ pub struct SendAttempt {
     pub id: ClientMessageId,
     /// The sender is banned or deleted.
     pub is_restricted: bool,
-    /// The setting of the other user of a direct conversation, if it is known.
+    /// Who may send a first message to the other user of a direct conversation, if it is known.
     pub can_message: Option<Who>,
 }
 
@@ -119,7 +119,7 @@ pub enum Cause {
     Offline = 13,
     /// The cursor of an online device is before the message.
     NotAcknowledged = 14,
-    /// The user's level excludes the message.
+    /// The user's notification level excludes the message.
     Muted = 15,
     /// The user has no push target.
     NoPushTarget = 16,
@@ -260,6 +260,7 @@ impl Explanation {
     }
 
     /// The step that sums up all others.
+    /// Of steps with the same rank, the earliest one counts.
     pub fn summary(&self) -> Option<&Step> {
         self.steps.iter().min_by_key(|step| step.rank())
     }

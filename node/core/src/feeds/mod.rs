@@ -39,6 +39,7 @@ pub const FOLLOWS_MAX: u32 = 10_000;
 /// The maximum number of followers of a user.
 pub const FOLLOWERS_MAX: u32 = 100_000_000;
 /// The number of followers of an erased author that one command removes.
+/// The command also removes as many requests to follow.
 pub(crate) const ERASED_FOLLOWERS_MAX: usize = 250;
 
 /// The id by which feeds order an imported post from cluster version 2 on: that of its original
@@ -48,7 +49,7 @@ pub(crate) fn imported_feed_id(slot: Slot, seq: Seq, post: &MessageRecord) -> Op
     // millisecond for each second. This is the time t with `epoch + t / 1000 = t`, so the
     // compressed times join the real ones without an overlap.
     const COMPRESSED_BEFORE_MS: i64 = MESSAGE_ID_EPOCH_MS + MESSAGE_ID_EPOCH_MS / 999;
-    // Only an imported post has `reads`.
+    // Only an imported post has `reads`, which makes recipients count it as read.
     post.reads?;
     let at = match post.at.0 {
         old @ ..COMPRESSED_BEFORE_MS => MESSAGE_ID_EPOCH_MS + (old / 1_000).max(1),

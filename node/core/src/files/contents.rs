@@ -4,6 +4,9 @@
 //! structs below have those fields of `chat.proto` that lead to an address, with the same tags. The
 //! gateway and `apply` both use them, so a file is accepted exactly where it is held. A new field
 //! with an address must be added here.
+//!
+//! Each replica runs this in `apply`, so all must find the same files in a content. Nodes of two
+//! releases would disagree about a field that only one of them knows.
 
 use std::collections::BTreeMap;
 
@@ -67,6 +70,7 @@ fn find(content: Content, named: &mut BTreeMap<MediaId, NamedFile>) {
         }
         let forwarded = attachment.forwarded.unwrap_or_default().messages;
         for inner in forwarded.into_iter().filter_map(|message| message.content) {
+            // prost limits the nesting when it decodes, which bounds this recursion.
             find(inner, named);
         }
     }

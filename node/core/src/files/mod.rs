@@ -13,7 +13,8 @@
 //!    reference.
 //!
 //! Steps 2 and 3 carry no state between the shards, so they may repeat in any order. Each step that
-//! precedes a use voids the running check of its reference.
+//! precedes a use voids the running check of its reference. Otherwise an answer from before the use
+//! could release a reference that is needed.
 //!
 //! A *rewind*, a recovery of a shard with data loss, can lose references or uses. Each of them then
 //! gets a [`FileChange::Recheck`]. Until that is complete, the leaders postpone the deletion of
@@ -51,7 +52,8 @@ const LOGGED_ID_DIGITS: usize = 10;
 
 /// The maximum number of files that one content holds. Gateways reject a content with more.
 pub const CONTENT_FILES_MAX: usize = 100;
-/// The time from a new reference to its first check, in milliseconds. It exceeds the longest call.
+/// The time from a new reference to its first check, in milliseconds. It exceeds the longest call,
+/// so the call that has added the reference has stored its use by then, or has failed.
 pub const FIRST_CHECK_MS: u64 = 2 * 60 * 1000;
 /// How long the record of a deleted file stays, in milliseconds. Its object is then deleted again,
 /// because a copy that was running may have written it.
@@ -187,7 +189,8 @@ pub struct FileInfo {
 pub struct ReferenceCheck {
     /// The time of its timer.
     pub at: TimestampMs,
-    /// Its id. An answer counts only for the check that has asked for it.
+    /// Its id. An answer counts only for the check that has asked for it. It names no message: the
+    /// clock of message ids only provides a number that is unique in the cluster.
     pub id: MessageId,
 }
 

@@ -50,6 +50,7 @@ pub fn file_audience(view: &impl ReadView, holder: &Holder, file: MediaId) -> Op
 fn first_use(view: &impl ReadView, holder: &Holder, file: MediaId) -> Option<FileUse> {
     let uses = SlotKeys(holder.slot()).file_uses(holder);
     let mut first = uses.starting_at((file, FileUse::FIRST)).ids(view, 1);
+    // The scan does not end with this file: without a use, it finds one of the next file.
     let (used, record) = first.pop()?;
     (used == file).then_some(record)
 }

@@ -56,7 +56,8 @@ pub struct RemoveMembers {
     pub actor: UserId,
     /// The users to remove.
     pub members: Vec<UserId>,
-    /// The removed users cannot join on their own before this time. It only lengthens the usual ban.
+    /// The removed users cannot join on their own before this time. A group that users may join
+    /// has a wait after each removal, and the later of the two times applies.
     pub banned_until: Option<TimestampMs>,
 }
 
@@ -90,6 +91,7 @@ pub struct EndGrants {
     /// The group.
     pub conversation: ConversationId,
     /// The user.
+    /// A *grant* is an invitation or an invite code, and the grantor has made it.
     pub grantor: UserId,
     /// Ends only the invitation of this user, because its credential has ended.
     pub invitee: Option<UserId>,
@@ -136,7 +138,8 @@ pub struct RejectJoinRequests {
 
 /// Counts a group to which `actor` is about to add the user, so that concurrent calls cannot all
 /// pass the user's limit. The user's shard executes it. The reply has one item, which is false if
-/// the actor may only invite.
+/// the actor may only invite. No command releases a reservation: all expire ten minutes after the
+/// last one, when their groups are delivered or their calls have failed.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct ReserveMembership {
     /// The user.
@@ -144,5 +147,6 @@ pub struct ReserveMembership {
     /// The member who adds the user.
     pub actor: UserId,
     /// The maximum number of groups of a user.
+    /// Contacts and strangers may fill only a part of it, and can only invite beyond that.
     pub groups_max: u32,
 }

@@ -2,6 +2,9 @@
 //!
 //! These are pure values with their binary forms. [`crate::apply`] changes them, and
 //! [`crate::groups::permissions`] decides who may.
+//!
+//! Discriminants, tags and the order of fields are stored, and must not change. A field with
+//! `#[codec(default)]` takes no bytes while it has its default.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +20,8 @@ pub const AVATAR_URL_BYTES_MAX: usize = 1_024;
 pub const ANNOUNCEMENT_BYTES_MAX: usize = 4_096;
 /// The maximum total length of a group's attributes, names and values, in bytes.
 pub const ATTRIBUTES_BYTES_MAX: usize = 16_384;
-/// The default and maximum of [`GroupRules::large_group_threshold`].
+/// The default and maximum of [`GroupRules::large_group_threshold`]. It bounds the inbox writes
+/// that one message causes.
 pub const LARGE_GROUP_THRESHOLD: u32 = 500;
 
 /// The URL of an avatar.
@@ -132,7 +136,8 @@ pub struct GroupRules {
     /// The members who may see who the members are.
     #[codec(default)]
     pub list_members_permission: GroupPermission,
-    /// The members who may reply in threads; none: those who may send.
+    /// The members who may reply in threads; none: those who may send. A [`SettingsChange`] cannot
+    /// set it back to none.
     pub reply_permission: Option<GroupPermission>,
 }
 

@@ -3,6 +3,8 @@
 //! An *inbox* is the ordered list of all that a user's devices must learn. A *row* is the user's
 //! summary of one conversation. The conversation may be in another shard, so a delivery carries all
 //! that it needs of its entry. It may be repeated, and the row then rejects it.
+//!
+//! Raft logs store these structs, so old encodings must stay readable: see [`crate::command`].
 
 use carillon_codec::{Decode, Encode};
 

@@ -9,6 +9,9 @@
 //! For example, position 66 is place 1 of page 1. With 20 bytes, its trailer is 20 × 64 + 1. The
 //! *open* page is the last one. Most appends do not write the head, whose `last` therefore only
 //! names that page.
+//!
+//! Entries expire from the start of the inbox. The expiry deletes whole pages, and rewrites the
+//! first remaining one without its start. So the first entry of a page may have any place.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use carillon_codec::DecodeError;
@@ -39,7 +42,8 @@ fn position(page: u64, last_byte: u8) -> InboxSeq {
     InboxSeq(page * PAGE_ENTRIES + u64::from(last_byte) % PAGE_ENTRIES + 1)
 }
 
-/// Adds an [`InboxEntry`] or an [`InboxRecord`] to the bytes of a page.
+/// Adds an [`InboxEntry`] or an [`InboxRecord`] to the bytes of a page. `at` must directly follow
+/// the page's last entry, if it has one, because the reader counts back from the end.
 #[inline]
 pub fn encode(page: &mut BytesMut, at: InboxSeq, entry: &impl Record) {
     let start = page.len();
@@ -53,6 +57,7 @@ pub fn encode(page: &mut BytesMut, at: InboxSeq, entry: &impl Record) {
 pub(crate) fn head(view: &impl ReadView, keys: &UserKeys<'_>) -> InboxHead {
     let stored = || keys.inbox_head().get(view).unwrap_or_default();
     let mut head = stored();
+    // Otherwise the inbox is empty and has no page, so the stored `last` is exact.
     if head.last > head.expired_through {
         let page = page_of(head.last);
         match view.last_byte(&keys.inbox().key(page)) {

@@ -38,6 +38,9 @@ pub struct InboxRecord {
 
 /// The strides of the skip links between the entries of one conversation in an inbox. They find a
 /// position among many unread entries in a few steps.
+///
+/// An entry is *on a level* if its number among the conversation's entries in this inbox is a
+/// multiple of that stride. [`ConversationRow::delivered`] counts these numbers.
 pub const SKIP_STRIDES: [u64; 2] = [64, 4096];
 
 /// The links on each level of [`SKIP_STRIDES`]; 0: none.
@@ -65,6 +68,9 @@ pub enum InboxEntry {
 
 /// The first byte of all entries but messages. That of a message contains the flags of its
 /// [`InboxRecord`], which are smaller.
+///
+/// That record has three flags: its two `bool` fields, and one for `skips`. So the byte is at most
+/// 7. A fourth `bool`, `Option` or `#[codec(default)]` field would collide with these tags.
 mod tag {
     pub const CONVERSATION_STATE: u8 = 8;
     pub const HIDDEN: u8 = 9;
@@ -381,6 +387,8 @@ impl Decode for SeqBlock {
 }
 
 /// What each delivery must know of a user. Most deliveries do not write it.
+/// The inbox is stored in *pages* of consecutive entries, so a reader finds the true last entry in
+/// one page.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct InboxHead {
     /// The last entry when this record was written. All later entries are in the same page. It equals

@@ -82,7 +82,9 @@ pub enum Job {
     /// Tell the members whom a message of a large group mentions by name.
     #[codec(tag = Job::MENTIONS)]
     Mentions(ConversationId, Seq),
-    /// Remove a deleted registration from the claim of its token.
+    /// Remove a deleted push target from the *claim* of its token: the record that names all
+    /// targets with this token. That is in another slot, so the deletion cannot change it. The
+    /// `MessageId` identifies the target's registration.
     #[codec(tag = Job::RELEASE)]
     Release(TokenHash, MessageId),
     /// Run a timer.
@@ -144,7 +146,8 @@ pub struct JobSchedule {
     /// When each slot must be read next, for each priority.
     times: BTreeMap<(Priority, Slot), TimestampMs>,
     /// The entries of `times` in the order of their times, with one set for each priority. The
-    /// priorities are numbered from 1, so the index is one less.
+    /// priorities are numbered from 1, so the index is one less. A new priority must raise the
+    /// length, and appear in [`Priority::all`].
     queues: [BTreeSet<(TimestampMs, Slot)>; 6],
 }
 

@@ -78,6 +78,7 @@ pub fn job_plan(view: &impl ReadView, job: &DueJob) -> Option<JobPlan> {
     let (mut notify, mut release) = (None, None);
     let step = match &job.job {
         Job::Notify(..) | Job::Timer(_) | Job::Ledger(_) => return None,
+        // A device no longer uses this push token, so the token's shard must drop its claim.
         Job::Release(token, registration) => {
             release = Some(ReleasePushToken {
                 token: *token,
@@ -188,7 +189,8 @@ fn is_undelivered(view: &impl ReadView, group: &ConversationId, seq: Seq) -> boo
 fn mentions(view: &impl ReadView, group: &ConversationId, seq: Seq) -> Option<NotifyMembers> {
     let keys = ConversationKeys::new(group);
     let (head, message) = (keys.head().get(view)?, message(view, group, seq)?);
-    // An edit notifies no user, so the first content counts.
+    // An edit notifies no user, so the first content counts. An edited message has that content in
+    // its edit record 0.
     let first = keys.edit_records().get(view, (seq, 0));
     let content = first.map_or(message.content, |first| first.content);
     let Mentions::Users(mut users) = Mentions::of(&content) else {

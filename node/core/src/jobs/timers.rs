@@ -3,6 +3,10 @@
 //!
 //! A timer is a [job](crate::jobs), so a new leader finds the timers of its predecessor. The leader
 //! proposes due timers, and [`crate::apply`] checks again that they are due.
+//!
+//! A *dedup record* lets a conversation recognize a repeated send. A *step* does the same for a
+//! command with an idempotency key. A *row* is a line of a user's conversation list. A thread is a
+//! conversation with the replies to one message, its *root*, in another conversation, its *parent*.
 
 use carillon_codec::{Decode, Encode};
 
@@ -15,6 +19,8 @@ use crate::moderation::reports::ReportId;
 pub const EXPIRY_SECONDS_MAX: u32 = 31_536_000;
 /// The maximum number of messages in a conversation whose expiry starts on read and that are
 /// unread.
+/// One read starts all of their expiries in one command, so this bounds its work. The conversation
+/// rejects a further such message.
 pub const AWAITING_READERS_MAX: u32 = 1_000;
 
 /// When a message expires.

@@ -5,7 +5,9 @@
 //! the store cache the records. `erase` names the step of a user's erasure that clears them.
 //!
 //! A *block* is a bitmap of 1,024 positions of the timeline. The *info* has the name and the
-//! profile, and the *head* the counters and rules that each send needs.
+//! profile, and the *head* the counters and rules that each send needs. A *marker* is a record
+//! whose existence says that work is pending. The *cold tier* is the object store to which old
+//! messages are *offloaded*. A thread's *root* is the message that it replies to.
 
 use bytes::Bytes;
 
@@ -47,7 +49,7 @@ crate::kinds! {
     OUTBOX = 6: outbox() -> Key<OutboxRecord>, cached: true, erase: Keep;
     /// The former contents of messages. The edits of a message are numbered from 0.
     EDIT_RECORD = 7: edit_records() -> Table<(Seq, u32), EditRecord>, erase: WithMessages;
-    /// The state of each reader.
+    /// The state of each reader, such as the read position. It stays when the user leaves.
     READER = 8: readers() -> Table<UserId, ReaderRecord>, cached: true, erase: Keep;
     /// The messages that a reader has hidden, by block.
     HIDDEN = 9: hidden(user: &UserId) -> Table<u64, SeqBlock>, erase: Keep;

@@ -4,6 +4,10 @@
 //! that names the file. Each value is a tag byte and its fields, and `parse` must invert `write`.
 //! Fields nest as `(a, (b, c))`, because only the last part of a pair may be a pair. These bytes
 //! are stored, so they never change.
+//!
+//! The variants are described in [`crate::files`]. The id in `ReportUse` keeps two changes of the
+//! same holder apart, and that in `CheckReference` names one check. `Report` with the seq 0 is the
+//! report's copy of a profile.
 
 use super::{Key, ParsePart, Part, RawKey};
 use crate::files::{FileTimer, FileUse, Holder};

@@ -186,6 +186,8 @@ impl<'a, Owner> Keys<'a, Owner> {
     /// The key of a timer of this owner. It equals [`crate::jobs::timers::Timer::key`], but needs no
     /// copy of the ids.
     fn timer(&self, at: TimestampMs, tag: u8, rest: &impl Part) -> Key<()> {
+        // A timer is a job, so its key has the job's priority and time first, as `wakeup_of` reads
+        // them. `tag` is the kind of timer, and `rest` its further ids.
         let parts = (Priority::Timer, (at, (Job::TIMER, (tag, (self.id, rest)))));
         RawKey::new(self.slot, JOB).with(&parts).into()
     }

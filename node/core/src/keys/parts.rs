@@ -127,6 +127,7 @@ impl Part for Reaction {
     }
 }
 
+/// Nothing checks these bytes for zeros. Bytes that may contain one must be the last part of a key.
 impl Part for [u8] {
     #[inline]
     fn write(&self, key: &mut RawKey) {

@@ -17,6 +17,7 @@ pub const KEY_BYTES_MAX: usize =
 /// conversation needs it when all ids are UUIDs. Only keys with several longer ids are longer. Room
 /// for the longest key would make each key slower, because the room is zeroed and copied.
 const INLINE_BYTES_MAX: usize = 158;
+// The other two bytes are the length and the tag of the enum. The length must fit into a `u8`.
 const _: () = assert!(size_of::<RawKey>() == 160);
 
 /// The bytes of a key, or of its beginning.
@@ -60,7 +61,7 @@ impl RawKey {
     }
 
     /// The end of the range of all keys that begin with this one: the key plus 1, as a big-endian
-    /// number. The carry cannot pass the first byte, because no slot begins with 0xFF.
+    /// number. The carry cannot pass the first byte, because slots are below 4,096.
     pub(super) fn after_prefix(mut self) -> RawKey {
         let bytes = match &mut self.0 {
             KeyBytes::Inline { length, bytes } => &mut bytes[..usize::from(*length)],

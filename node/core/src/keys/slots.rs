@@ -9,6 +9,11 @@
 //! The rest of the file writes and parses the parts of these keys. A *job*, work that the leader
 //! starts at a given time, is stored wholly in its key. A *standby* is a cluster that replays the
 //! log of another one, its *source*.
+//!
+//! A *dead letter* is a webhook event that the application backend has rejected. A *holder* is a
+//! conversation or a user that uses a file. A *step* is one command of a call with an idempotency
+//! key. The *ledger* lists erasures and bans in an object store, so that a restore applies them
+//! again. To *offload* moves old messages to the *cold tier*, an object store.
 
 use bytes::{Bytes, BytesMut};
 use carillon_codec::Reader;
@@ -306,12 +311,15 @@ impl Part for UserList<'_> {
 
 impl Part for Tenant<'_> {
     fn write(&self, key: &mut RawKey) {
+        // The prefix ends with its separator, so the keys of two tenants do not mix. It is empty in
+        // a cluster without tenants.
         key.push(self.prefix().as_bytes());
     }
 }
 
 impl Part for Term {
     fn write(&self, key: &mut RawKey) {
+        // A term has no zero byte, so a zero can end it when another part follows.
         key.push(self.0.as_bytes());
     }
 }

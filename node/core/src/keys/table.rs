@@ -177,6 +177,7 @@ impl<R> Layout for Key<R> {
     type Value = R;
 
     fn kind(&self) -> u8 {
+        // Each key begins with two bytes of the slot, and then the kind.
         self[2]
     }
 }
@@ -227,7 +228,7 @@ impl<I: ParsePart, R> KeyRange<I, R> {
     }
 
     /// Passes the entries of ascending ranges to `visit` until it returns `Break`. The prefixes of
-    /// their tables must have the same length.
+    /// their tables must have the same length. It ignores [`Self::reversed`].
     pub fn scan_all(
         ranges: &[Self],
         view: &impl ReadView,
@@ -294,7 +295,8 @@ impl<I: ParsePart, R> KeyRange<I, R> {
         found
     }
 
-    /// The first `limit` results of `select`, as a page. `limit` must be at least 1.
+    /// The first `limit` results of `select`, as a page. `limit` must be at least 1. The page's
+    /// `next` is the id of its last item, so a forward scan continues with [`Table::after`].
     pub fn page<T>(
         &self,
         view: &impl ReadView,
@@ -387,7 +389,8 @@ impl<I, R: Stored> Entry<'_, I, R> {
         intact(self.key, R::decode_slice(self.value))
     }
 
-    /// The record with empty contents, which saves their copy.
+    /// The record with all fields of the type `Bytes` empty, such as a message's body. That saves
+    /// their copy. Never store such a record.
     pub fn record_without_contents(&self) -> R {
         intact(self.key, R::decode_without_contents(self.value))
     }

@@ -7,6 +7,10 @@
 //! A *block* of messages is a bitmap of 1,024 positions of a timeline; it has nothing to do with
 //! blocked users. Messages *in the timeline only* are those of large groups, which reach no inbox.
 //! The *ledger* lists erasures and bans outside of the cluster, so that a restore can repeat them.
+//!
+//! The kinds of all other owners, such as conversations, use the same range of numbers, hence the
+//! gaps. The *inbox* is the user's numbered list of all that is new. A *popular* author has too
+//! many followers for deliveries, so feeds read their posts directly.
 
 use bytes::Bytes;
 

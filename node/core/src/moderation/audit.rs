@@ -1,7 +1,8 @@
 //! The audit log: who has called what, on which target, and why.
 //!
 //! A record stands for the equal calls that one node got within a window of time. It is in the slot
-//! of its target, and has no content of users.
+//! of its target, and has no content of users. The setting `audit.window` sets that window, up to
+//! [`WINDOW_MS_MAX`]. Calls are equal if they have the same [`AuditedCall`].
 //!
 //! A *slot* is the hash of an id, and selects the shard. So the records about one user or
 //! conversation are together, and all others share slot 0.

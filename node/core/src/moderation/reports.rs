@@ -43,7 +43,7 @@ pub type ModeratorName = Text<128>;
 /// The id of a report. Ids sort by the time of creation. The text form is `SLOT-NUMBER`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Encode)]
 pub struct ReportId {
-    /// Unique in the cluster.
+    /// Unique in the cluster. It is made like the id of a message, but names no message.
     pub number: MessageId,
     /// The slot that has the report.
     pub slot: Slot,
@@ -118,7 +118,8 @@ impl ReportSubject {
         }
     }
 
-    /// The holder of the files in its reports, which is in their slot.
+    /// The *holder* of the files in its reports: the user or conversation that records their use.
+    /// It is in the slot of the reports.
     pub fn holder(&self) -> Holder {
         match self {
             Self::User(user) => Holder::User(user.clone()),
@@ -156,6 +157,8 @@ impl ReportSubject {
 
     /// The number under which its reports are indexed. Other subjects may have the same. It is part
     /// of stored keys, so neither the hash nor the encoding may change.
+    /// A reader compares the subject of the report that it finds, so a collision at worst costs a
+    /// second report.
     pub(crate) fn fingerprint(&self) -> u64 {
         let mut encoded = BytesMut::new();
         self.write(&mut encoded);
@@ -180,7 +183,9 @@ pub enum ReportReason {
     ChildSafety = 6,
     /// Any other reason.
     Other = 7,
-    /// A filter has matched, or a late review has not accepted the text.
+    /// A filter has matched, or the review webhook has not accepted the text in a *late review*.
+    /// That review follows an outage of the webhook, during which the node has stored the text
+    /// unchecked.
     Filter = 8,
 }
 

@@ -8,7 +8,8 @@
 //!
 //! A term is a word without case and accents. The lists are: all accounts, for the application
 //! backend; the searchable users of each *tenant*, a customer's range of ids; and the members of
-//! each large group. Small groups need no list, because a search reads their members.
+//! each large group. Small groups need no list, because a search reads their members. Users who
+//! have not set `searchable` are in a separate list of their tenant, [`UserList::Undecided`].
 //!
 //! Invariant: [`crate::keys::USER_TERM`] has exactly the terms of each user in
 //! [`UserList::Accounts`], in the list of the user's setting, and in the list of each

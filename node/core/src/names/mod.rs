@@ -12,6 +12,9 @@
 //! Invariant: each entry of the index is in the slot of its user or group. So the command that
 //! changes a name also changes the index.
 //!
+//! A *tenant* is one customer of an app, whose ids share a prefix. Only *large groups* have their
+//! members in the index: a search in a small group reads all its members.
+//!
 //! # Files
 //! - `apply.rs`: updates the index.
 //! - `read.rs`: searches it.
@@ -40,6 +43,7 @@ pub const GROUP_TERMS_MAX: usize = 64;
 /// The maximum number of terms of a user's name, id and attributes together.
 pub const ACCOUNT_TERMS_MAX: usize = 256;
 /// The maximum number of large groups in which the index has a user.
+/// It bounds the writes of a rename. The member lists of further groups omit the user.
 pub const INDEXED_GROUPS_MAX: u32 = 1_000;
 
 /// A word of a name as the index has it. It contains no zero byte.
@@ -110,6 +114,7 @@ fn account_terms(user: &UserId, record: &UserRecord) -> Terms {
 /// all such groups.
 pub fn public_group_terms(info: &ConversationInfo, head: &ConversationHead) -> Terms {
     let is_searchable = kinds::is_searchable(info.kind);
+    // A deleted group has 0 members.
     if !is_searchable || head.rules.join_rule != JoinRule::Public || head.member_count == 0 {
         return Terms::new();
     }

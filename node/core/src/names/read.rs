@@ -61,8 +61,9 @@ impl Searcher<'_> {
             && contact(view, other, self.user).block_mode.is_none()
     }
 
-    /// The record of a member whom the query finds, by name or because the id is `exact`. The id
-    /// stands for an empty name, as it does on the screen.
+    /// The record of a member whom the query finds. `exact` is the query's text as a user id, and
+    /// matches that member whatever their name is. A member without a name also matches by their
+    /// id, which apps show instead.
     pub fn member(
         &self,
         view: &impl ReadView,
@@ -106,7 +107,8 @@ pub fn search_users(
         let table = move |list: &UserList<'_>| SlotKeys(slot).user_terms(*list);
         lists.iter().map(table)
     });
-    // Lists that are searched together have the same terms.
+    // Only `Accounts` has other terms than the rest, so callers must not combine it with another
+    // list. Without a list nothing is scanned, and the fallback has no effect.
     let list = lists.first().copied().unwrap_or(UserList::Accounts);
     scan(view, search, tables, |term, id: UserId| {
         let record = user(view, &id);

@@ -26,7 +26,7 @@ pub struct SetPushTarget {
     pub device: DeviceId,
     /// Where its notifications go.
     pub destination: Destination,
-    /// The caller's credential.
+    /// The caller's credential. Once it has ended, the node sends nothing to this target.
     pub credential: Credential,
 }
 
@@ -55,7 +55,8 @@ pub struct ClaimPushToken {
 pub struct ReleasePushToken {
     /// The token.
     pub token: TokenHash,
-    /// A registration whose target is deleted.
+    /// A registration whose target is deleted. This id names no message. It is unique in the
+    /// cluster, and stays the same while the device sets the same token again.
     pub registration: MessageId,
 }
 

@@ -6,7 +6,8 @@
 //!
 //! The *candidate* is the newest entry that should notify. A target is *settled* on an entry when
 //! it has got that entry, or does not need it. A device is *active* while its app is in front and
-//! in use.
+//! in use. *News* is an entry that the target may not have got yet. An attempt names the target's
+//! `registration`, so that a late step cannot change a target that the device has replaced.
 
 use crate::ids::{DeviceId, NodeId, Seq, TimestampMs, UserId};
 use crate::notifications::push::PushResult;
@@ -44,7 +45,7 @@ pub struct Pending {
     /// The user's settings, which have the quiet hours.
     pub settings: UserSettings,
     pub(crate) record: NotificationRecord,
-    /// The confirmed targets.
+    /// The confirmed targets: those that are the only owner of their token.
     pub(crate) targets: Vec<(DeviceId, PushTargetRecord)>,
     /// The user is banned.
     pub(crate) is_paused: bool,
@@ -57,7 +58,8 @@ pub struct Pending {
 pub struct Decision {
     /// The step to store.
     pub step: NotificationStep,
-    /// The sends, one for each attempt of the step, in their order. Each needs the shard's consent.
+    /// The sends, one for each attempt of the step, in their order. The leader makes a send only if
+    /// the command that stores the step accepts its attempt.
     pub outgoing: Vec<Outgoing>,
 }
 

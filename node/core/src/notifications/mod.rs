@@ -14,6 +14,10 @@
 //! A *push target*, or target, is a device with a push token. A *clear* is an invisible push that
 //! removes a notification from the device.
 //!
+//! A `MessageId` in this file names no message. It serves as a value that is unique in the cluster:
+//! the *version* of a record, or the *registration* of a target's token. The *badge* is the unread
+//! count on the app's icon. A *large* group has its messages in no inbox.
+//!
 //! Invariant: each record has exactly one [`crate::jobs::Job`] in its slot.
 //!
 //! For example, Ann sends Bob three messages while he is offline, and before the first is due. He
@@ -63,6 +67,7 @@ pub const JOIN_REQUEST_PAUSE_MS: i64 = 60 * 60 * 1_000;
 /// The maximum length of the title of a custom notification, in bytes.
 pub const TITLE_BYTES_MAX: usize = 256;
 /// The maximum size of the title, text and data of a custom notification, in bytes.
+/// It limits their sum, with the escapes of JSON. The types below only bound each field.
 pub const NOTIFICATION_BYTES_MAX: usize = 1_800;
 
 /// What a notification is about. A device shows one notification for each subject.

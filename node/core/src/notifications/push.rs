@@ -35,6 +35,7 @@ pub const PUSH_TARGETS_MAX: usize = 20;
 /// undo the removal of a key in this time.
 pub const UNTRUSTED_RETENTION_MS: i64 = 30 * 24 * 60 * 60 * 1000;
 /// The maximum number of owners in the claim of a token. All but one are about to be deleted.
+/// A full claim takes no new owner until deleted targets have left it.
 pub const TOKEN_OWNERS_MAX: usize = 16;
 /// The maximum length of a token or URL, in bytes.
 pub const TOKEN_BYTES_MAX: usize = 2_048;
@@ -88,7 +89,8 @@ impl Address {
         TokenHash(xxh3_128(&parts.concat()))
     }
 
-    /// Whether the transport carries `clear`. Safari revokes a subscription after invisible pushes.
+    /// Whether the transport carries `clear`, an invisible push that removes a shown notification.
+    /// Safari revokes a subscription after invisible pushes.
     pub fn can_clear(&self) -> bool {
         !matches!(self, Address::WebPush(_))
     }
@@ -141,7 +143,8 @@ pub struct TokenOwner {
     pub user: UserId,
     /// The device.
     pub device: DeviceId,
-    /// As in [`crate::records::PushTargetRecord`].
+    /// Unique in the cluster, and the same while the device sets the same token again. So a late
+    /// step cannot change a target that the device has replaced since.
     pub registration: MessageId,
 }
 

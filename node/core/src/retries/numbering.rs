@@ -19,7 +19,8 @@ use crate::retries::idempotency::Step;
 /// The time for which a slot keeps a router's last number, in milliseconds. It is as long as the
 /// longest deadline of a client's call.
 pub const NUMBER_KEPT_MS: i64 = 60_000;
-/// The maximum number of routers whose last numbers a slot keeps.
+/// The maximum number of routers whose last numbers a slot keeps. It bounds the slot's record. With
+/// more routers, the slot skips some resent commands that it could have applied.
 pub const ROUTERS_KEPT_MAX: usize = 128;
 /// A router's numbers stay near the time while it sends fewer commands than this in a millisecond.
 const NUMBERS_PER_MS: u64 = 1_000;

@@ -3,6 +3,9 @@
 //! A slot stores the reply to a *step*, so a retry of the call does not apply that command again. The
 //! retry must give each command the same step id, which [`Steps`] computes.
 //!
+//! A *slot* is the part of a shard's data that a command addresses. A command is *late* if its
+//! attempt has timed out, and it arrives after the retry or after a later call.
+//!
 //! Example: a call adds members to the group `hikers` with two commands. Their ids are the hash of
 //! the kind and `hikers`, plus 1 and plus 2. The retry may run on another node and release, so the
 //! hash must stay the same.
@@ -37,7 +40,8 @@ impl Steps {
         Self { key, counts }
     }
 
-    /// The step of the next command; none if it needs none.
+    /// The step of the next command; none if it needs none. Commands with the same kind and subject
+    /// must begin in the same order in each attempt, because only their count tells them apart.
     pub fn begin(&mut self, slot: Slot, command: &Command) -> Option<Step> {
         if is_harmless_when_late(command) {
             return None;

@@ -36,7 +36,8 @@ impl Apply for ChangeSchedule {
         if is_of_user && is_being_sent {
             return Err(CommandError::AlreadySending);
         }
-        // A late result from an earlier leader belongs to a previous message with this id.
+        // `begin` marks a message before its send, so an unmarked one expects no result. This is a
+        // late one from an earlier leader, and belongs to a previous message with this id.
         if let Some(known) = known.as_ref().filter(|_| !is_of_user && !is_being_sent) {
             return Ok(Some(Box::new(known.clone())));
         }
@@ -68,7 +69,7 @@ impl Apply for ChangeSchedule {
         };
 
         // Remove the old timer and the old uses of files first: the new record may set the same
-        // keys.
+        // keys. A *use* keeps an uploaded file from deletion; `false` removes it, `true` stores it.
         if let Some(timer) = old_timer {
             view.delete(&timer);
         }

@@ -3,6 +3,10 @@
 //! A shard owns a range of *slots*, the hash values of ids. Its *role* says whether it accepts
 //! writes. A *standby* is a cluster that copies another one, its *source*: it loads a base backup,
 //! and then replays the source's log.
+//!
+//! A merge has two phases. The right shard applies [`PrepareMerge`], and then accepts no changes.
+//! The left shard applies [`CommitMerge`], or else the right one applies [`RollbackMerge`]. The
+//! meta group never reuses the id of a merge, so a shard recognizes a late command.
 
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode};

@@ -9,8 +9,8 @@ use crate::ids::{Slot, SlotRange};
 use crate::keys::{Entry, ParsePart, Table, slot_of};
 use crate::view::ReadView;
 
-/// After two neighbours with keys, this many slots count as used without a check. So a full shard pays
-/// little for the checks.
+/// If a seek finds keys in the very slot where it began, this many slots from there count as used.
+/// So a full shard pays little for the checks. Each empty slot among them costs the caller a scan.
 const UNCHECKED_SLOTS: u16 = 16;
 
 /// The slots of a range from `first` on that have keys, in order, and possibly some empty ones.
@@ -62,6 +62,7 @@ pub(crate) fn select<I: ParsePart, R, T>(
 
 fn first_used(view: &impl ReadView, first: Slot, last: Slot) -> Option<Slot> {
     let (rest, mut found) = (SlotRange { first, last }, None);
+    // `false` scans forward, and the scan ends at the first key.
     view.scan(&rest.key_start(), &rest.key_end(), false, &mut |key, _| {
         found = slot_of(key);
         ControlFlow::Break(())

@@ -38,7 +38,7 @@ fn role(view: &impl ReadView, team: &ConversationId, user: &UserId) -> Option<Ro
 }
 
 /// Whether a member of the conversation may still act in it: the customer, or an agent who is still
-/// in the team. Always true for other conversations.
+/// in the team. Always succeeds for other conversations.
 fn may_act(
     view: &impl ReadView,
     conversation: &ConversationId,
@@ -52,7 +52,8 @@ fn may_act(
     }
 }
 
-/// Whether a user may write: the support team must also exist.
+/// Like [`may_act`], but the support team must also exist. Only for support conversations: any
+/// other one fails.
 pub(crate) fn may_write(
     view: &impl ReadView,
     conversation: &ConversationId,
@@ -109,6 +110,8 @@ pub(crate) fn written(
         return;
     };
     let keys = ConversationKeys::new(conversation);
+    // The conversation takes its name from the team. So it also records who wrote that name, for
+    // the erasure of that user.
     if is_new {
         text_authors::copy_author_of_name(view, cx, &team, &keys);
         let team = ConversationKeys::new(&team).info().get(view);
@@ -187,6 +190,7 @@ impl Apply for ChangeSupport {
 
         let mut record = before.clone();
         match change {
+            // `None` returns the customer to the queue.
             SupportChange::Assign(agent) => {
                 if team_role.is_none() || agent.as_ref() == Some(&customer) {
                     return Err(CommandError::InsufficientRole);
@@ -220,6 +224,8 @@ impl Apply for ChangeSupport {
                 return Err(CommandError::SupportConversationOpen);
             }
             SupportChange::Rate(rating) => {
+                // A rating replaces the earlier one. It appends no system message, and keeps the
+                // place in the queue.
                 record.rating = Some(rating);
                 save(view, cx, &conversation, Some(&before), &record);
                 return Ok(Box::new(record));

@@ -100,6 +100,7 @@ impl Apply for MoveOffloadTimer {
 }
 
 /// Adds a range to the sums of its slot and segment, or subtracts it.
+/// `change` is the addition or the subtraction. The record ends with its last message.
 fn update_segment_use(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -157,6 +158,7 @@ impl Apply for Offload {
         let end = processed_through.min(head.last_seq.previous());
         // Dedup pruning reads the messages in the state, so a range must not leave unpruned
         // messages behind it.
+        // Imported messages have no dedup records, so they count as pruned.
         let pruned_through = head.dedup_pruned_seq.max(head.imported_through);
         if first <= head.trimmed_through
             || first > last
@@ -171,11 +173,15 @@ impl Apply for Offload {
         if !is_free(first) || !is_free(last) {
             return Ok(());
         }
+
+        // The range omits messages that will expire, which stay in the state. Another checksum
+        // means that a message has changed since the leader copied it.
         let message_range = message_range(view, &keys, first, last);
         if message_range.values.is_empty() || message_range.checksum() != checksum {
             return Ok(());
         }
 
+        // Pruning cannot read the range afterwards, so its dedup records must go now.
         let unpruned = (first.max(pruned_through.next()), last);
         let Some((dedups, pruned_at)) = expired_dedups(view, &keys, &head, unpruned, cx.at) else {
             return Ok(());
@@ -293,6 +299,7 @@ impl Apply for Rehydrate {
                 .is_ok_and(|one| one.client_message_id.is_none() && one.changes().deleted.is_some())
         };
         if values.iter().all(|one| one.part == 0 && is_tombstone(one)) {
+            // The values of a range are sorted by `seq`.
             let is_lost = |seq| values.binary_search_by_key(&seq, |one| one.seq).is_ok();
             file_uses::release_lost(view, cx, &conversation, is_lost);
         }

@@ -131,6 +131,7 @@ impl MessageRange {
     }
 
     /// A checksum of all values. The state deletes a range only if its checksum still matches.
+    /// The upload takes time, so a message may change between the copy and that command.
     pub fn checksum(&self) -> u64 {
         let mut sum = Xxh3Default::new();
         for value in &self.values {

@@ -5,6 +5,9 @@
 //! there, into a file called a *segment*. The state keeps its location under the `seq` of its last
 //! entry. To *rehydrate* a range is to fetch it again. Entries are *trimmed* when the retention
 //! deletes them. Messages that will expire stay in the state, also inside a range.
+//!
+//! The *state* is the shard's own store, and a conversation's *head* its summary record. A value's
+//! *part* is 0 for the message, and `n + 1` for its former content number `n`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -27,7 +30,8 @@ use crate::tiers::{
 };
 use crate::view::{ReadView, ScanCallback, intact};
 
-/// The number of ranges with which a page ends.
+/// The number of ranges with which a page ends. Each may need a request to the object store.
+/// A query learns of both limits through `is_exhausted`, and names the start of its next page.
 const PAGE_RANGES_MAX: usize = 32;
 /// The size of their decompressed blocks with which a page ends, in bytes.
 const PAGE_BLOCK_BYTES_MAX: u64 = 4 << 20;
@@ -294,6 +298,7 @@ pub fn next_offloadable(
 
 /// The first consecutive old messages of a range, up to the size limits of an offloaded range, and
 /// whether they are enough for one.
+/// The result is the first seq, the last seq, and that flag.
 fn old_messages(
     view: &impl ReadView,
     keys: &ConversationKeys<'_>,
@@ -482,6 +487,7 @@ pub fn next_offloaded_range(
 }
 
 /// The first or last offloaded range that overlaps the given range, with its last entry.
+/// `reverse` selects the last one.
 fn overlapping_range(
     view: &impl ReadView,
     conversation: &ConversationId,
@@ -710,6 +716,7 @@ impl<V: ReadView> ReadView for TieredView<'_, V> {
     }
 
     fn last_byte(&self, key: &[u8]) -> Option<u8> {
+        // Only appended keys are read this way, and they are never offloaded.
         self.hot.last_byte(key)
     }
 
@@ -733,6 +740,7 @@ impl<V: ReadView> ReadView for TieredView<'_, V> {
             return self.hot.scan(from, to, reverse, f);
         };
         // The end of an open range is shorter than a key.
+        // `to` is exclusive, so `last` is the entry before it.
         let end = (to.len() == from.len()).then(|| position(to)).flatten();
         let last = end.map_or(Seq(u64::MAX), |(_, end, _)| end.previous());
         // The result only says whether the callback stopped the scan.

@@ -14,8 +14,8 @@ use thiserror::Error;
 pub const REACTION_BYTES_MAX: usize = 64;
 /// The maximum number of different reactions to one message.
 pub const REACTIONS_MAX: usize = 20;
-/// The number of own reactions to a message at which a user can add only those that it has already.
-/// So one user cannot take all places.
+/// A user with this number of reactions to a message can only join those that the message already
+/// has. So one user cannot take all [`REACTIONS_MAX`] places.
 pub const OWN_REACTIONS_MAX: usize = 8;
 /// The maximum number of pinned messages in a conversation.
 pub const PINS_MAX: usize = 100;

@@ -25,8 +25,8 @@ pub struct SendMessage {
     pub can_message: Option<Who>,
     /// When the message expires.
     pub expiry: Option<Expiry>,
-    /// When the message was first sent; none: recently, or not known. Rejects it if the
-    /// conversation may no longer recognise it.
+    /// When the message was first sent; none: recently, or not known. A conversation remembers ids
+    /// only for a limited time. It rejects an older retry, which it could store a second time.
     pub first_attempt: Option<TimestampMs>,
 }
 
@@ -52,7 +52,7 @@ pub struct ImportMessage {
     /// The entry before it must be an imported message. Otherwise a system message could take the
     /// position of an earlier message that is in flight, and this one would follow the gap.
     pub is_continuation: bool,
-    /// Only its sender sees it. The conversation must be a direct one.
+    /// Only its sender sees it, as after a shadow block. The conversation must be a direct one.
     pub is_withheld: bool,
 }
 
@@ -139,6 +139,7 @@ pub struct HideMessages {
 }
 
 /// Records that entries were delivered to the inboxes.
+/// The *outbox* of a conversation is its entries that have not reached the inboxes yet.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct AdvanceOutbox {
     /// Conversations of one shard, each with its last delivered entry.

@@ -122,6 +122,7 @@ pub struct DeliveryInfo {
     /// As in [`MessageRecord`].
     pub last_message: Option<LastMessage>,
     /// The group's size class from this entry on; none: unchanged.
+    /// The messages of a large group enter no inbox.
     pub size: Option<GroupSize>,
     /// The contact request or acceptance that the entry reports.
     pub contact_link: Option<ContactLink>,
@@ -146,6 +147,8 @@ impl DeliveryInfo {
 
     /// A copy that mentions only users in `users`; none when the entry does not mention individual
     /// users.
+    /// The fan-out uses it to cut the mentions to the recipients of one delivery. `None` saves the
+    /// copy, because the info then fits all recipients.
     pub fn among(&self, users: &[UserId]) -> Option<DeliveryInfo> {
         let Mentions::Users(named) = &self.mentions else {
             return None;
@@ -167,6 +170,8 @@ impl DeliveryInfo {
 
     /// The info of a stored entry, without `feed`.
     pub fn of(record: &MessageRecord) -> DeliveryInfo {
+        // `countable` is false for a system message, whose content is no `Content`. Only such a
+        // message changes a size class, contacts or invitations.
         let (mentions, size, is_mutual, invitation) = if record.countable {
             (Mentions::of(&record.content), None, None, None)
         } else {

@@ -65,7 +65,8 @@ impl<'a> Parts<'a> {
     fn of(content: &'a [u8]) -> Option<Parts<'a>> {
         let mut reader = Reader::borrowed("system message", content);
 
-        // A protobuf tag is the field number, and then 3 bits of wire type. That of `size` is 0.
+        // A protobuf tag is the field number, and then 3 bits of wire type. The wire type of `size`
+        // is 0, a varint, and its tag fits into one byte.
         let change = u8::try_from(reader.varint().ok()? >> 3).ok()?;
         let length = reader.count().ok()?;
         let body = reader.take(length).ok()?;
@@ -89,8 +90,8 @@ pub fn is_unlisted(content: &[u8], size: GroupSize) -> bool {
     }
 }
 
-/// Whether the system message tells who is or wants to be a member. Those about the owner and the
-/// admins do not count.
+/// Whether the system message tells who is or wants to be a member. A reader who may not list the
+/// members sees it without those names. Those about the owner and the admins do not count.
 pub fn names_members(content: &[u8]) -> bool {
     matches!(
         Parts::of(content).map(|system_message| system_message.change),
@@ -106,7 +107,9 @@ pub fn names_members(content: &[u8]) -> bool {
     )
 }
 
-/// Whether the system message is about a change of a group that no user has made.
+/// Whether the system message is about a change of a group that no user has made. Its record still
+/// has a sender, whom readers must not see as the actor. An expired message's `MESSAGE_DELETED` has
+/// no actor either, but is no change of the group.
 pub fn lacks_actor(content: &[u8]) -> bool {
     Parts::of(content).is_some_and(|Parts { change, body, .. }| {
         let may_lack = [
@@ -133,7 +136,8 @@ pub(crate) fn without_actor(content: &Bytes) -> Bytes {
     rebuilt.unwrap_or_else(|| content.clone())
 }
 
-/// The same system message without the texts that its actor has written; none if it has none.
+/// The same system message without the texts that its actor has written; none if it has none. The
+/// erasure of a user stores this form.
 pub(crate) fn without_texts(content: &[u8]) -> Option<Bytes> {
     let Parts { change, body, size } = Parts::of(content)?;
     let cleared = match change {
@@ -309,6 +313,8 @@ pub fn updated(actor: &UserId, change: &SettingsChange) -> Bytes {
         name: name.as_str().into(),
         value: value.as_str().into(),
     });
+    // prost writes fields in the order of their tags, but the stored order differs and must stay.
+    // So two structs make up one `ConversationUpdate`. For the enums, 0 means unchanged.
     let settings = GroupSettings {
         name: change.name.as_ref().map(|name| name.as_str().into()),
         avatar_url: change.avatar_url.as_ref().map(|url| url.as_str().into()),

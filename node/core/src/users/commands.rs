@@ -82,12 +82,14 @@ pub struct SpendBudget {
     pub user: UserId,
     /// The expense.
     pub expense: Expense,
-    /// The budget: a number of strangers, bytes or reports.
+    /// The limit for one day: a number of strangers, bytes or reports. A stranger is a user whom
+    /// this one contacts for the first time.
     pub per_day: u64,
 }
 
 /// Counts a group among those to which a user invites each of some others. Each group counts once,
 /// so a retry changes nothing.
+/// The count enforces [`crate::contacts::consent::RECENT_GROUPS_MAX`].
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct CountInvitations {
     /// The inviter.

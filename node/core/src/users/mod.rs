@@ -98,7 +98,7 @@ pub struct ProfileChange {
     /// New values of attributes; an empty value removes the attribute.
     pub attributes: Attributes,
 
-    /// The tags that the application backend gives to the user.
+    /// The tags that the application backend gives to the user, to address them with broadcasts.
     pub tags: Option<Vec<UserTag>>,
     /// The fields that the application backend locks for this user.
     pub locked_fields: Option<Vec<ProfileField>>,

@@ -98,7 +98,7 @@ pub struct UserSettings {
     pub hides_receipts: bool,
     /// Other users do not learn whether the user is online.
     pub hides_presence: bool,
-    /// The limit for conversations without a choice of their own.
+    /// Which messages notify the user in conversations that have no such setting of their own.
     pub notifications: Option<NotificationSetting>,
     /// The quiet hours.
     pub quiet_hours: Option<QuietHours>,

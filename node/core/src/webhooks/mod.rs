@@ -110,7 +110,8 @@ pub const DEAD_LETTERS_MAX: usize = 64;
 
 /// The id of an event, which is an entry of a timeline. Its text form is
 /// `message_created/CONVERSATION/SEQ`, `message_missed/USER/INBOX_SEQ` or `report_created/REPORT/1`.
-/// The application backend sees it with the history generation at its end.
+/// The application backend sees it with the history generation at its end. That text changes when
+/// the cluster's data is rewound, as by a restore, after which a seq may name another entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
 pub struct EventId {
     /// The timeline of the entry.
@@ -145,6 +146,7 @@ impl EventId {
 
     /// Parses the text form; none when it is not an event id.
     pub fn parse(text: &str) -> Option<Self> {
+        // This relies on ids without `/`, and accepts no history generation at the end.
         let (what, rest) = text.split_once('/')?;
         let (id, seq) = rest.split_once('/')?;
         let timeline = match what {

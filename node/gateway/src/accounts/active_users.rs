@@ -50,6 +50,8 @@ pub(crate) struct Activity {
 
 impl ActiveUsers {
     /// Begins an activity of a caller who acts as `user`.
+    /// [`Self::end`] does not affect later activities. So call this before checking the account, or
+    /// a ban between the two would be missed.
     pub fn begin(self: &Arc<Self>, caller: &Caller, user: &UserId) -> Activity {
         let (sender, end) = oneshot::channel();
         let mut state = self.state.lock();
@@ -99,6 +101,7 @@ impl ActiveUsers {
 impl Activity {
     /// Runs `work`, unless a ban or a revocation interrupts it. Then it drops the work, and returns
     /// the reason.
+    /// The reason is delivered once, so do not call this again after it.
     pub async fn run<T>(
         &mut self,
         work: impl Future<Output = Result<T, Failure>>,
@@ -118,6 +121,7 @@ impl Drop for Activity {
         let Some(activities) = state.users.get_mut(&self.user) else {
             return;
         };
+        // This drops the activity's `waiters`, which ends the wait of a ban.
         activities.retain(|running| running.number != self.number);
         let was_last = activities.is_empty();
         if was_last {

@@ -162,6 +162,8 @@ impl AccountCache {
         if let Some(account) = account {
             let profile = account.profile.as_ref();
             let changed_at_ms = profile.map_or(0, |profile| profile.changed_at_ms);
+            // An equal time must pass: a temporary ban ends without a change of the record, and the
+            // shard then reports the same account without it.
             if changed_at_ms >= known.changed_at_ms {
                 known.changed_at_ms = changed_at_ms;
                 known.restriction = AccountRestriction {

@@ -6,6 +6,8 @@
 //! subscriptions say who is banned. Calls find it when their node reads the account again.
 //!
 //! Has no state.
+//!
+//! A *restriction*, such as a ban or a deletion, makes a node reject streams and calls of the user.
 
 use std::time::Duration;
 
@@ -83,6 +85,7 @@ impl Accounts {
 
     /// Tells another node of a changed account. Returns true when the node has applied it, and
     /// false if it is unreachable.
+    /// It has no time limit of its own; the deadline of `announce_account` ends it.
     async fn announce_to_node(&self, node: NodeId, account: &v1::User) -> bool {
         while self.cluster.is_up(node) {
             // Otherwise the node has left the cluster.

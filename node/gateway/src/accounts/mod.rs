@@ -36,7 +36,8 @@ pub use crate::accounts::cache::ACCOUNT_CACHE_TTL;
 use crate::accounts::cache::{AccountCache, tags_of};
 use crate::shards::Shards;
 
-/// How long a call waits for the user's shard.
+/// How long a call waits for the user's shard. It leaves the rest of the call's deadline for
+/// the call itself, which continues with the last known state.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reads the accounts of users, and applies their changes on all nodes.
@@ -76,6 +77,8 @@ impl Accounts {
                 None
             }
         };
+        // With `None`, the cache keeps the last known restriction and renews its entry. So not
+        // every call waits for an unreachable shard.
         let restriction = self.cache.store(user, account.as_ref(), now);
         restriction.check(caller)
     }

@@ -34,6 +34,7 @@ pub(crate) fn check_agent(caller: &Caller, conversation_id: &[u8]) -> Result<(),
 }
 
 /// Checks the conversation of a call of `Chat`. The dispatcher has checked the call's user already.
+/// A key that lists only users passes, because the shard checks that user's memberships.
 pub(crate) fn check_chat_call(
     caller: &Caller,
     method: &Method,
@@ -91,6 +92,9 @@ fn names_field(
     let value = message
         .get_field_by_name(field)
         .ok_or_else(|| key.bound(NOT_LIMITED))?;
+
+    // An empty list names no id, and passes. A string counts as a user id unless its field is
+    // `conversation_id`. A key that lacks the list for that kind of id is denied.
     let items = value.as_list().unwrap_or(std::slice::from_ref(&*value));
     items.iter().try_for_each(|item| match item {
         Value::Message(part) => names_field(key, part, rest),

@@ -28,6 +28,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::admission::limits::Limits;
 
 /// Size up to which a request, a response or a queue is not charged: a message of any size fits.
+/// The further 8 KiB are for the fields around its content.
 pub(crate) const UNCHARGED_BYTES: usize = CONTENT_BYTES_MAX + (8 << 10);
 /// Maximum number of charged bytes on one connection of an application backend or operator.
 const CONNECTION_BYTES_MAX: usize = 64 << 20;
@@ -220,6 +221,8 @@ impl Permit {
     }
 
     /// Gives the call's connection read credit for a part of a successful response.
+    /// Frames that no rate limit counts use up that credit, and a connection without it is not
+    /// read. A part is the one message of a response, or one message of a stream.
     pub fn earn_credit(&self, bytes: usize, is_first_part: bool) {
         if let Some(call) = &self.call {
             call.earn_credit(bytes, is_first_part);
@@ -231,6 +234,7 @@ impl Permit {
     /// # Errors
     /// RESOURCE_EXHAUSTED when they do not fit into the budget.
     pub fn charge_request(&self, bytes: usize) -> Result<(), Failure> {
+        // The bytes stay charged also after an error. Dropping the permit returns them.
         let before = self.request_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.resize(before, before + bytes)
     }

@@ -27,6 +27,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 /// Maximum number of failed calls that are logged at the level `info`, in the order of [`Source`].
 const LINES_MAX: [u32; 3] = [60, 300, 300];
 /// Maximum number of spans, in the order of [`Source`].
+/// Callers without a credential get none, so strangers cannot fill the trace store.
 const SPANS_MAX: [u32; 3] = [0, 600, 60_000];
 /// Maximum size of a `traceparent`, in bytes. Its present version has 55.
 const TRACEPARENT_BYTES_MAX: usize = 128;
@@ -36,6 +37,7 @@ const TRACEPARENT_BYTES_MAX: usize = 128;
 enum Source {
     Anonymous,
     User,
+    /// Any caller that is not a user's token, such as an API key or a session of the console.
     Trusted,
 }
 
@@ -103,6 +105,8 @@ impl CallLog {
         let header = request.headers().get("traceparent");
         let header = header.filter(|header| header.len() <= TRACEPARENT_BYTES_MAX);
         let mut span = header.and_then(|header| CallSpan::below(header.to_str().ok()?));
+
+        // Beyond the limit the span is not exported, but the log line still has its trace id.
         if let Some(span) = span.as_mut().filter(|span| span.is_sampled) {
             let index = source as usize;
             span.is_sampled = method.is_some() && self.spans[index].admit(SPANS_MAX[index]);

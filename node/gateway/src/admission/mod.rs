@@ -8,6 +8,8 @@
 //! - [`call_log`]: request ids, and the lines and spans that callers may cause.
 //! - [`limits`]: the values that an operator may change.
 //!
+//! A *budget* limits the calls, streams and bytes that one caller has in the node at the same time.
+//!
 //! Owner of the state: [`Admission`]. Of the gateway, this module uses only the audit log.
 
 pub(crate) mod bound_keys;
@@ -35,6 +37,7 @@ use crate::admission::work::Turns;
 use crate::audit::Audit;
 
 /// Interval at which the credentials of streams and waiting calls are checked again.
+/// A stream can outlive its token by this time; a shorter one wakes idle streams more often.
 pub(crate) const CREDENTIALS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Identifies callers, and counts what each of them uses on this node.
@@ -78,6 +81,7 @@ impl Admission {
 
     /// Waits until the caller's credentials become invalid. Never returns in development mode.
     pub(crate) async fn wait_until_revoked(&self, caller: &Caller) -> Failure {
+        // Only development mode has this caller, who has no credentials.
         if *caller == Caller::Anyone {
             return std::future::pending().await;
         }

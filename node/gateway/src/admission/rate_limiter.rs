@@ -4,6 +4,9 @@
 //! Each limit is a token bucket: a number of requests per second, and a burst of ten seconds'
 //! worth. Application backends have no limits, since they act for many users.
 //!
+//! A token is not always a request. For `work` it is a millisecond of estimated processor time, for
+//! `frames` a frame of a stream, and for `storage` a byte. Storage has a burst of its own.
+//!
 //! Only stored messages count against a conversation's limit, so rejected senders do not use it up.
 //! Messages in flight can exceed the remaining tokens; the bucket then goes below zero.
 //!
@@ -34,6 +37,7 @@ pub(crate) struct Bucket {
     tokens: i64,
     counted_at: Instant,
     /// The rate of the last use.
+    /// `per_second` is a divisor, and never 0: a limit of 0 means no limit, and gets no bucket.
     rate: Rate,
 }
 
@@ -234,7 +238,8 @@ impl RateLimiter {
         has_enough
     }
 
-    /// Adds bytes to a user's storage allowance.
+    /// Adds bytes to a user's storage allowance, after the caller has charged them in the user's
+    /// shard. The allowance never exceeds its burst.
     pub fn add_allowance(&self, caller: &Caller, user: &[u8], bytes: u64, now: Instant) {
         self.update_bucket(
             RateLimitKey::Storage,

@@ -16,6 +16,8 @@ pub(crate) trait ReadLimit: Unpin {
     fn poll_allowed(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 
     /// Records the bytes of a read.
+    /// A read is not shortened to the limit, so it can exceed the limit by one buffer. `bytes` is
+    /// empty at the end of the stream.
     fn on_read(&mut self, bytes: &[u8]);
 }
 

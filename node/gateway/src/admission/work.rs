@@ -15,6 +15,10 @@
 //! passing it around.
 //!
 //! Owner of the state: the rate limiter has the debts; [`Turns`] has the users with running reads.
+//!
+//! Prices are estimates, and size-based ones round down to whole KiB. A call pays at its end, so
+//! one call can take a user far into debt. `prepay` checks the debt before expensive work, also in
+//! a write.
 
 use std::cell::{Cell, RefCell};
 use std::sync::{Arc, Weak};
@@ -145,6 +149,7 @@ impl Admission {
     pub(crate) fn meter(self: &Arc<Self>, caller: &Caller, headers: &HeaderMap) -> Option<Meter> {
         let user = match caller {
             Caller::User(token) => token.user_id.as_bytes(),
+            // Other callers, such as an application backend, name the user for whom they act.
             _ => headers.get(USER_METADATA_KEY)?.as_bytes(),
         };
         self.meter_of(caller, user)
@@ -272,6 +277,8 @@ impl Meter {
             let turn = self.admission.turns.of((self.user.clone(), kind), max);
             let turn = tokio::time::timeout(self.admission.limits.op_timeout, turn.acquire_owned());
             let Ok(Ok(turn)) = turn.await else {
+                // The error has the limit and the actual value. That is not counted, so this and
+                // `check` report the smallest value above the limit.
                 return Err(Failure::rate_limited(limit, max as u64, max as u64 + 1));
             };
             // Check only after the wait: the calls that had the turn before have paid by now.

@@ -13,7 +13,8 @@
 //!
 //! The contract gives each method an [`AuditClass`]. Invariant: a call of the class `Strict` or
 //! `Frequent` runs only after its record is stored. The exceptions are a read-only cluster, and a
-//! read while the disk is full. For a person in the console, they apply only to the admin API.
+//! read while the disk is full. A person in the console gets these exceptions only for the admin
+//! API, and so never sees content without a record.
 
 mod logins;
 mod subject;
@@ -212,6 +213,7 @@ impl Audit {
             }
             let calls = if is_each_stored { number } else { 1 };
             if class != AuditClass::Status {
+                // Without this, the node would write later changes only when the window closes.
                 entry.keep_current(Instant::now());
                 if entry.stored_calls() < calls {
                     writes.push(self.store(entry.clone(), calls, deadline));
@@ -348,6 +350,8 @@ impl Audit {
         self.write(&entry, deadline).await
     }
 
+    /// Stores the record with its present counts, and tells the entry the result. A read-only
+    /// cluster fails at once.
     async fn write(&self, entry: &Entry, deadline: Instant) -> Result<(), Failure> {
         let command = StoreAuditRecord {
             id: entry.id,
@@ -412,8 +416,8 @@ impl Audit {
     }
 }
 
-/// Whether a method changes something. Some reads are not marked as such in the contract, so that
-/// viewers and standbys reject them.
+/// Whether a method changes something. Viewers may call all methods that the contract marks as
+/// reads. So a read that they or standbys must not run lacks the mark, and only its name shows it.
 fn is_change(method: &Method) -> bool {
     let (name, verbs) = (method.name(), ["Get", "List", "Read", "Test"]);
     !method.is_read() && !verbs.iter().any(|verb| name.starts_with(verb))

@@ -52,7 +52,8 @@ impl Subject {
             subject.add_message(&request, method.service() == "Admin");
         }
         if !is_change(method) && method.name() != "ReadMedia" {
-            // A reader that moves through a list must not get a record for each page.
+            // A reader that moves through a list must not get a record for each page. `ReadMedia`
+            // keeps its arguments, because only they name the files that were read.
             subject.arguments.clear();
         }
         subject
@@ -218,6 +219,8 @@ impl Subject {
 }
 
 /// Whether a text field names something, and so has no content.
+/// It goes by the last word of the name. So a new field that ends in `_id` is recorded, unless
+/// [`IGNORED`] lists it.
 fn is_id(field: &str) -> bool {
     matches!(field.rsplit('_').next(), Some("id" | "ids" | "moderator"))
 }

@@ -33,6 +33,7 @@ const REJECTIONS_MAX: u32 = 100;
 /// The pauses between the writes of a record.
 const BACKOFF: Backoff = Backoff::from_millis(1_000, 300_000);
 /// Maximum number of failed writes of a closed record.
+/// After that the node drops the record from its memory.
 const FAILURES_AFTER_CLOSE_MAX: u32 = 4;
 
 /// The limit of records that a call counts against.
@@ -130,6 +131,7 @@ impl Window {
             }
         }
 
+        // `used` stays, so closing early gives no caller a new allowance.
         if self.open.len() >= OPEN_MAX {
             self.close(now);
         }
@@ -219,7 +221,8 @@ impl State {
 impl Entry {
     fn new(call: AuditedCall, at: TimestampMs) -> Self {
         Self {
-            // JSON has such ids as numbers.
+            // The random part tells records of the same time apart. It is a number in JSON, so it
+            // must fit a JavaScript integer.
             id: (at, rand::random::<u64>() & JAVASCRIPT_INTEGER_MAX),
             writer: tokio::sync::Mutex::new(()),
             state: Mutex::new(State {

@@ -69,6 +69,7 @@ impl Call {
         let mut bytes = 0;
         while let Some(event) = events.try_next().await? {
             bytes += event.encoded_len();
+            // The first event always stays, so that each page makes progress.
             if bytes > PAGE_BYTES_MAX as usize && !page.events.is_empty() {
                 more = true;
                 break;
@@ -76,6 +77,7 @@ impl Call {
             page.events.push(event);
         }
 
+        // Before `set_generation`: the token needs the plain id, as the shards know it.
         let last = page.events.last().filter(|_| more).and_then(key_of);
         page.next_page_token = DEAD_LETTERS.after(last.as_ref());
         for event in page
@@ -142,6 +144,8 @@ impl Call {
     ) -> Result<v1::RetryDeadLettersResponse, Failure> {
         let generation = self.gateway.history_generation();
         let events = parse_ids(&request.ids, &generation)?;
+        // `_turn` is a permit that limits the node's concurrent calls to the webhook. It must live
+        // until the last post has ended.
         let (client, _turn) = self.webhook()?;
 
         let (began, mut retried) = (Instant::now(), Vec::new());
@@ -184,6 +188,8 @@ impl Call {
         let query = query::DeadLetters {
             slots: id.slot().into(),
             after: None,
+            // The shard applies `only` after `limit`, so this is the most that a slot can have. The
+            // imported constant of the same name limits the ids of a request.
             limit: carillon_core::webhooks::DEAD_LETTERS_MAX,
             only: Some(id.clone()),
         };

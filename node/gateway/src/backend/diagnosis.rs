@@ -141,6 +141,8 @@ impl Call {
             Err(failure) if failure.reason == Reason::TokenExpired => {
                 vec![id, check("revocation", false, &failure.message)]
             }
+            // A ban or a deletion. If the account cannot be read, `check_account` does not fail for
+            // that: it uses the last known restrictions.
             Err(failure) => vec![id, not_revoked, check("ban", false, &failure.message)],
         }
     }
@@ -168,6 +170,7 @@ impl Call {
         })?;
         let turn = self.gateway.webhook_calls.try_acquire().map_err(|_| {
             let max = WEBHOOK_CALLS_CONCURRENT_MAX as u64;
+            // All permits are taken, so this call would be number `max + 1`.
             Failure::rate_limited("webhook_calls_concurrent_max", max, max + 1)
         })?;
         Ok((client, turn))

@@ -89,6 +89,8 @@ impl Call {
     }
 
     /// Executes commands of one shard concurrently. The shard gets them in their order.
+    /// The outer error is a failure to reach the shard, and an inner one the rejection of a
+    /// command.
     async fn execute_in_order<C: RoutedCommand>(
         &self,
         commands: &[C],
@@ -126,6 +128,7 @@ impl Call {
         let count = request.messages.len();
         Failure::check_list("messages", count, "imported_max", IMPORTED_MAX)?;
         let conversation = ConversationId::parse(request.conversation_id)?;
+        // A thread follows the rules of the conversation in which it was started.
         let parent = conversation.parent_or_self();
 
         let mut senders = Vec::with_capacity(count);
@@ -147,6 +150,7 @@ impl Call {
         // The checks run now. The reviews, which store the files, start after the last check.
         let (intake, caller) = (&self.gateway.intake, &self.caller);
         let mut reviews = Vec::with_capacity(count);
+        // Positions begin at 1, so an unset `first_seq` means the start of the conversation.
         let mut seq = Seq(request.first_seq.max(1));
         for (mut message, user) in request.messages.into_iter().zip(&senders) {
             let check = |message| {

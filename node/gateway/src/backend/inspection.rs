@@ -204,7 +204,8 @@ impl Call {
             && explanation.seq == Seq(0)
             && first.cause != Some(Cause::ShardUnavailable)
             && let Some(failed) = self.failed_send(conversation, send).await
-            // After an older failure, a retry may have been stored without leaving its id.
+            // `first.at` is the time through which the shard has pruned the ids of sends, if it
+            // has. After an older failure, a retry may have been stored, and its id pruned.
             && failed.at > first.at
         {
             *first = failed;
@@ -249,6 +250,7 @@ impl Call {
                 request.sender_id = error.user_id;
                 request.client_message_id = error.client_message_id;
             }
+            // `parse_question` takes the `seq` 0 for a request without a message, and rejects it.
             None => request.seq = stored?.conversation.unwrap_or_default().last_seq.max(1),
         }
         Ok(())
@@ -366,7 +368,9 @@ impl Call {
         self.gateway.query(query, self.query_deadline()).await
     }
 
-    /// Continues an explanation with a shard's answer, or with the reason why there is none.
+    /// Continues an explanation with a shard's answer, or with the reason why there is none. The
+    /// answer has the earlier steps, too. The tuple names the stage that the shard would have
+    /// explained first, and the user or conversation that was asked for.
     fn continue_with(
         &self,
         explanation: &mut Explanation,

@@ -265,7 +265,8 @@ impl<'a> SenderDeletion<'a> {
         let after = position.conversation.clone();
 
         // `position.list` is the slot from which to list, or `ROWS`. `next_list` follows the last
-        // page of this list; `None` ends the scan.
+        // page of this list; `None` ends the scan. `ROWS` equals `SLOTS`, so it follows the last
+        // slot without a special case. `THREADS` has the same value, and `only` tells them apart.
         let (page, next_list) = if let Some(only) = &self.only {
             // Threads are in the slot of their parent.
             let query = query::ConversationsWithoutRow {
@@ -300,7 +301,7 @@ impl<'a> SenderDeletion<'a> {
             (gateway.query(query, deadline).await?, Some(end))
         };
 
-        // The scan stays in this list until its last page. The list after the last slot is `ROWS`.
+        // The scan stays in this list until its last page.
         let list = if page.next.is_some() {
             Some(position.list)
         } else {
@@ -314,7 +315,8 @@ impl<'a> SenderDeletion<'a> {
         Ok((page.items, next))
     }
 
-    /// Deletes the sender's reactions to messages, except to those in lost segments.
+    /// Deletes the sender's reactions to messages, except to those in lost segments. Each message
+    /// has its own call of `moderate_messages`, because that function ends at its first failure.
     async fn delete_reactions(
         &mut self,
         conversation: &ConversationId,
@@ -375,6 +377,9 @@ impl<'a> SenderDeletion<'a> {
             // Old messages are in segments of an object store. A lost segment cannot be scanned, so
             // the response says that the deletion is incomplete.
             self.response.incomplete |= page.ranges_lost > 0;
+
+            // `seqs` has only messages that still have content, so a repeated step counts none
+            // twice.
             self.response.deleted_messages += page.seqs.len() as u32;
             self.delete_reactions(&conversation, page.reacted_seqs)
                 .await?;

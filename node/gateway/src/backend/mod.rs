@@ -87,7 +87,8 @@ impl Call {
             change,
         };
         let changed = self.execute(&user, &command).await;
-        // After an error the account may be changed nevertheless.
+        // After an error, such as a timeout, the account may be changed nevertheless. So the cache
+        // drops it before the result is checked.
         self.gateway.accounts.cache.invalidate(&user);
         let first_reply = match changed {
             // An earlier attempt with the same idempotency key has made the change, but may have
@@ -207,7 +208,7 @@ impl Call {
     }
 }
 
-/// Parses a user's tags and checks their number.
+/// Parses a user's tags and checks their number. The result is sorted, and has no duplicates.
 fn tags(tags: v1::UserTags) -> Result<Vec<UserTag>, Failure> {
     let tags = tags.tags.into_iter().map(UserTag::parse);
     let tags: BTreeSet<UserTag> = tags.collect::<Result<_, _>>()?;

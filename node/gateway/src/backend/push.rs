@@ -37,6 +37,8 @@ impl Call {
         // This only fails the call if notifications are not configured.
         self.gateway.providers()?;
         let commands = commands(request)?;
+
+        // Each user has a command of their own, so a failed call may have notified some users.
         let mut stored = Vec::new();
         for command in &commands {
             stored.push(self.gateway.execute(command, self.deadline));
@@ -53,6 +55,8 @@ impl Call {
         let (gateway, deadline) = (&self.gateway, self.deadline);
         let providers = gateway.providers()?;
         let user = UserId::parse(request.user_id)?;
+
+        // A test ignores the providers' limits and back-offs, so this is its only bound.
         let Ok(_turn) = gateway.push_tests.try_acquire() else {
             let (limit, max) = (
                 "push_tests_concurrent_max",
@@ -72,6 +76,8 @@ impl Call {
         let known = known.into_iter().flat_map(|user| user.devices);
         let known: Vec<v1::Device> = known.map(|(device, _)| device).collect();
 
+        // The history generation changes with a restore. It goes into the event for a target whose
+        // transport is the webhook.
         let (notification, generation) = (test_notification(&user), gateway.history_generation());
         let left = deadline.saturating_duration_since(Instant::now());
         let time_max = left - STORE_TIME_MAX.min(left / 2);

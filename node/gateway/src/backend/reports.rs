@@ -5,7 +5,8 @@
 //!
 //! Reports are ordered by their numbers, and a page token is the number after which to continue.
 //! With filters a shard may end its scan early, so a page can be short or empty and still have a
-//! token.
+//! token. A number is unique in the cluster, and numbers sort by the time of creation. So a token
+//! needs no slot, and skips no report with an equal number.
 
 use std::pin::pin;
 

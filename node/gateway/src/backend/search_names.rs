@@ -28,9 +28,11 @@ use tokio::time::{Duration, Instant, timeout_at};
 use crate::backend::Call;
 use crate::unary::page_token::ACCOUNTS;
 
-/// Slots that are searched at the same time.
+/// Slots that are searched at the same time. More pass empty slots faster, but waste more answers
+/// when the page is full.
 const SLOTS_CONCURRENT_MAX: usize = 16;
-/// Time before the caller's deadline at which an incomplete page is returned.
+/// Time before the caller's deadline at which an incomplete page is returned. The response
+/// needs it to reach the caller; otherwise the progress of the scan would be lost.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(1);
 
 /// The position where a page starts: a slot, and the id in it after which to continue, if any.
@@ -99,8 +101,10 @@ impl Call {
         let search = NameSearch {
             index: NameIndex::Accounts,
             query: request.query,
+            // The backend searches, so no user's tenant limits the results.
             user: None,
             tenancy: self.gateway.limits.tenancy,
+            // No lookup of the query as a user id.
             exact: None,
             now: now(),
             only_whole_names: false,

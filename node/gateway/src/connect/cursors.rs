@@ -63,6 +63,8 @@ impl Cursors {
 
     /// Removes the waiting cursor of a stream. A stream calls this at its end, to store the cursor
     /// at once or to drop it.
+    /// It drops it if the user may be erased next, or if the cluster's data was rewound. After a
+    /// rewind, the old cursor would skip entries that the device has not seen.
     pub(super) fn take(&self, stream: u64, user: &UserId) -> Option<AckCursor> {
         self.range_of(user).lock().remove(&stream)
     }
@@ -70,6 +72,8 @@ impl Cursors {
     /// Passes each cursor to `store` in its next turn. Sleeps while none waits.
     async fn run(&self, store: impl Fn(&AckCursor)) {
         for range in self.ranges.iter().cycle() {
+            // `notify_one` leaves a permit, so a cursor that arrives between the check and the wait
+            // is seen.
             while self.ranges.iter().all(|range| range.lock().is_empty()) {
                 self.wake.notified().await;
             }

@@ -48,6 +48,7 @@ impl Reader {
             platform: Text::parse(hello.platform).unwrap_or_default(),
             client: Text::parse(text(&identity.client)).unwrap_or_default(),
             node: self.streams.node,
+            // The shard disconnects the user's other devices by this limit.
             concurrent_devices: self.streams.limits.concurrent_devices,
         }
     }
@@ -93,7 +94,8 @@ impl Reader {
 }
 
 impl Streams {
-    /// Submits a command to its shard. Its loss is harmless.
+    /// Submits a command to its shard, and ignores the result. So it suits only reports that a
+    /// later one replaces, such as a cursor or the state of a device.
     pub(super) fn submit(&self, command: &impl RoutedCommand, sink: Arc<DiscardReplies>) {
         let now = Instant::now();
         let deadline = if self.sessions.is_stopping() {

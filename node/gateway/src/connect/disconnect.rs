@@ -64,6 +64,7 @@ impl Streams {
     /// # Errors
     /// UNAVAILABLE when the node is cut off from the user's shard.
     pub(super) fn check_reachable(&self, user: &UserId) -> Result<(), Failure> {
+        // `cut_off` has the shards that this node cannot reach, while other nodes may.
         let shard = self.cluster.shard_of(user.slot());
         if !self.cut_off.borrow().contains(&shard) {
             return Ok(());
@@ -102,6 +103,9 @@ impl Streams {
                     .is_some_and(|user| self.check_reachable(user).is_err())
                 {
                     let after_ms = rand::rng().random_range(0..=spread_ms);
+
+                    // The reason is that of a drain, because the client must do the same: connect
+                    // to another node.
                     session.reconnect(DisconnectReason::Draining, CUT_OFF, after_ms);
                 }
                 // There may be many sessions, and other tasks need this thread.
@@ -133,6 +137,9 @@ impl Streams {
         loop {
             history::wait_for_change(&self.cluster, &known).await;
             known = self.history_generation();
+
+            // The node's own log positions and ends of timelines may have moved back, too. They are
+            // dropped before any client is asked to reconnect.
             self.live.subscriptions.history_changed();
             let sessions = self.sessions.all();
             let spread_ms = sessions.len().min(RECONNECT_SPREAD_MS_MAX) as u32;

@@ -33,7 +33,7 @@ pub(super) struct Identity {
     pub history_generation: Box<str>,
     /// The zone that the device prefers; empty if it has none.
     zone: Box<str>,
-    /// The stream follows one that a node has sent away.
+    /// The stream follows one that a node has sent away. The user may then still count as online.
     pub is_handover: bool,
     /// The stream is never redirected.
     is_pinned: bool,
@@ -65,6 +65,7 @@ impl Identity {
         // The history generation changes when data is rewound, as by a restore. A cursor (the last
         // inbox entry that the device has) from before may point beyond unseen entries. So it is
         // dropped, and the stream uses the stored one.
+        // An empty generation, on either side, is unknown and keeps the cursor.
         let is_stale = history::is_other(&hello.history_generation, &generation);
         Ok(Self {
             share_key: device_key(user.as_bytes(), device.as_bytes()),

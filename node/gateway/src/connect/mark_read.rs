@@ -2,7 +2,8 @@
 //!
 //! A read mark moves the user's own read position in a conversation. Its *receipt* tells the other
 //! members. The frame does the same as the call `MarkRead`, but is answered before its receipt is
-//! stored, where that is safe.
+//! stored. The exception is a receipt that may start the expiry of messages: `ReadMarks::mark`
+//! stores that one first, and then returns none.
 
 use std::sync::Arc;
 
@@ -77,9 +78,13 @@ impl Reader {
         request: v1::MarkReadRequest,
     ) -> Result<ReadMark, Failure> {
         let (caller, user) = (self.session.caller(), &identity.user);
+
+        // Each device has a share of its user's rate limit, under this key.
         let device = Some(&*identity.share_key);
         let rate_limiter = &self.streams.admission.rate_limiter;
         rate_limiter.acquire_call(caller, user.as_bytes(), device, METHOD, self.heard_at)?;
+
+        // The configuration may reserve a call for the application backend.
         self.streams.admission.check_not_reserved(caller, METHOD)?;
         self.streams.accounts.check_known_account(caller, user)?;
 

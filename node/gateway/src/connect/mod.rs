@@ -96,11 +96,14 @@ pub(super) struct Streams {
     pub cursors: Cursors,
     pub read_marks: Arc<ReadMarks>,
     pub redirects: Arc<Redirects>,
-    /// The shards that this node cannot reach, while other nodes may.
+    /// The shards that this node cannot reach, while other nodes may. The streams of their users
+    /// end, so that the clients connect to another node.
     pub cut_off: tokio::sync::watch::Sender<BTreeSet<ShardId>>,
 }
 
 impl Streams {
+    /// Identifies the history to which cursors refer. It changes with each event that can rewind
+    /// that history, such as a restore or a failover.
     fn history_generation(&self) -> String {
         self.cluster.meta().history_generation()
     }
@@ -212,6 +215,7 @@ struct Reader {
     /// Created by the first send to a direct conversation.
     direct_sends: Option<Arc<DirectSends>>,
     retry_order: RetryOrder,
+    /// Receives the replies to commands for which the stream does not wait.
     discard: Arc<DiscardReplies>,
 }
 
@@ -281,7 +285,8 @@ impl Reader {
         let served = Box::pin(async {
             was_live = Box::pin(start.hold_during(self.welcome(identity))).await;
             if was_live {
-                // This asks before the report below, after which the device is always online.
+                // A device that another node has sent here may still be online, and needs no
+                // presence event. This asks before the report below, which makes it online.
                 let is_known = Box::pin(handover::is_known_online(&self.streams, identity)).await;
                 self.report_device(identity, self.connected_event(identity));
                 if !is_known {
@@ -297,7 +302,8 @@ impl Reader {
 
         // A ban, a deletion or a revocation of the user's tokens interrupts the stream.
         if let Err(why) = activity.run(served).await {
-            // The user may be erased next, and a later cursor would remain.
+            // Drop the cursor that is not stored yet. The user may be erased next, and a cursor
+            // that is stored after that would remain.
             self.streams.cursors.take(self.number, &identity.user);
             if !was_live {
                 self.session.reject(why)
@@ -385,7 +391,8 @@ impl Reader {
     /// Ends the stream because its next frame cannot be read.
     fn end_unreadable(&self, status: &Status) {
         match status.code() {
-            // The guard has dropped the unread frames. The client may connect again.
+            // The guard has dropped the unread frames. The client may connect again. Their size is
+            // not known here, so the error names the least excess.
             Code::ResourceExhausted => {
                 let max = self.streams.limits.user_bytes_max as u64;
                 let failure = Failure::rate_limited("user_bytes_max", max, max + 1);
@@ -576,7 +583,7 @@ impl Reader {
                 let redirects = &self.streams.redirects;
                 redirects.set_round_trips(self.number, &round_trips);
             }
-            // `read_frames` handles these frames.
+            // `read_frames` handles the first two, and `Session::on_frame` has read an activity.
             Some(Frame::Send(_) | Frame::Watch(_) | Frame::Activity(_)) => {}
             Some(Frame::Hello(_)) => {
                 let message = "hello may be sent only once";
@@ -611,6 +618,7 @@ impl Reader {
         self.has_broadcasts = tags.is_some();
         let tags = tags.unwrap_or_default();
         let tagged = tags.iter().map(Some);
+        // `None` is the broadcast to all users.
         for tag in [None].into_iter().chain(tagged) {
             let id = ConversationId::broadcast(tag);
             if self.session.enter_room(&id) {

@@ -17,11 +17,13 @@ use tokio::time::Instant;
 use crate::connect::Streams;
 use crate::session::Session;
 
-/// Maximum number of devices between two streams, for each node that takes them.
+/// Maximum number of devices that were sent away and have no new stream yet, for each node that
+/// takes them. A larger window moves faster, but more devices wait at the same time.
 const WINDOW_PER_NODE: usize = 100;
 /// Interval of the batches.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum number of streams in a batch.
+/// With the interval, it limits a move to 10,000 streams a second.
 const BATCH_STREAMS_MAX: usize = 100;
 /// Time over which clients reconnect if no other node is known to take them.
 const RECONNECT_SPREAD_MS: u32 = 500;
@@ -92,6 +94,7 @@ impl Streams {
             };
             let batch = remaining.split_off(remaining.len() - progress.next_batch());
             for session in batch.iter().filter_map(Weak::upgrade) {
+                // With peers, the window paces the reconnects. Without them, only a delay does.
                 let after_ms = match progress.serving_peers {
                     0 => rand::rng().random_range(0..=RECONNECT_SPREAD_MS),
                     _ => 0,

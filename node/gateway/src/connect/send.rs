@@ -26,6 +26,8 @@ use crate::session::{Session, frames};
 impl Reader {
     /// Submits a message, or answers with the error. During a review, later frames of this stream
     /// wait, so that messages stay in order.
+    /// `heard_at` is the arrival of this frame, so the time of a review counts against the
+    /// deadline.
     pub(super) async fn send(&mut self, identity: &Identity, request_id: u64, send: frames::Send) {
         let (streams, caller) = (&self.streams, self.session.caller());
         let actor = Actor {
@@ -124,9 +126,11 @@ impl Reader {
         identity: &Identity,
         send: frames::Send,
     ) -> Result<Draft<'a, NewMessage>, Failure> {
+        // `share_key` names the device's share of its user's rate limits.
         let (user, device) = (actor.user.as_bytes(), Some(&*identity.share_key));
         let rate_limiter = &self.streams.admission.rate_limiter;
         rate_limiter.acquire_send(actor.caller, user, device, self.heard_at)?;
+        // The configuration may reserve sending for the application backend.
         self.streams
             .admission
             .check_not_reserved(actor.caller, "SendMessage")?;

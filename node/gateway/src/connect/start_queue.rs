@@ -29,13 +29,14 @@ const STARTING_MAX: usize = 256;
 /// Time after which a starting stream no longer counts. So a shard without a leader does not keep the
 /// users of other shards out.
 const STARTING_TIME_MAX: Duration = Duration::from_secs(1);
-/// Number of streams that may start after one turn.
+/// Number of streams that may start after one *turn*: a wait until the node's tasks run with little
+/// delay. That wait ends after half a second even on a busy node, so starts never stop.
 const TICKETS_PER_TURN: usize = 32;
 /// The queue holds the streams that can start in this time.
 const QUEUE_TIME: Duration = Duration::from_secs(1);
 /// The queue holds at least this number of streams, however slowly they start.
 const QUEUE_STREAMS_MIN: usize = 256;
-/// Maximum time in the queue.
+/// Maximum time in the queue. The rest of the client's three seconds remains for the start.
 const WAIT_MAX: Duration = Duration::from_millis(1_500);
 /// Minimum time over which the rate of starts is measured.
 const RATE_INTERVAL: Duration = Duration::from_millis(200);
@@ -168,7 +169,8 @@ impl StartQueue {
         loop {
             self.sold_out.notified().await;
             self.overload.turn(Priority::NewStreams).await;
-            // A stream that times out returns its ticket, so more than a batch may be left.
+            // A stream that times out while it gets a ticket returns it. So some may be left, and
+            // this only fills the batch up.
             let left = self.tickets.available_permits();
             self.tickets
                 .add_permits(TICKETS_PER_TURN.saturating_sub(left));

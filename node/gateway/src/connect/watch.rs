@@ -81,6 +81,7 @@ impl Reader {
             }
         }
         self.set_watched(user, ids);
+        // `enter_room` is false for a room that the stream has entered already, so it counts once.
         for room in rooms {
             if self.session.enter_room(&room) {
                 self.streams.live.subscriptions.enter_room(user, room);
@@ -165,6 +166,7 @@ impl Reader {
             .into_iter()
             .map(UserId::parse)
             .collect::<Result<_, _>>()?;
+        // Membership is not checked here. The watch of a team ends if the user is no member.
         let teams = watch.support_team_ids.into_iter();
         let teams = teams.map(ConversationId::parse).collect::<Result<_, _>>()?;
         let mut ids = Vec::new();

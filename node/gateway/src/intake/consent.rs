@@ -102,6 +102,8 @@ impl Intake {
             && self.shards.router.require(ClusterVersion::V2).is_ok()
         {
             let ids = content::unless_plain(&draft.content).mentioned_user_ids;
+
+            // Invalid ids name no user, and cost nothing.
             let users = ids.into_iter().flat_map(UserId::parse);
             return users.filter(|user| *user != author).collect();
         }
@@ -136,6 +138,8 @@ impl Intake {
 
     /// Counts a further group for each user, so that concurrent calls see each other. Returns the
     /// users whom the actor may only invite.
+    /// Nothing releases a reservation after a failed call: it expires 10 minutes after the user's
+    /// last one.
     async fn reserve_memberships(
         &self,
         actor: &UserId,
@@ -150,6 +154,8 @@ impl Intake {
                 groups_max,
             };
             let reply = self.shards.execute(&command, deadline).await?;
+
+            // The reply has one item, which is false if the actor may only invite this user.
             Ok::<_, Failure>(reply.accepted.contains(&false).then_some(command.user))
         };
         let mut full = Vec::new();

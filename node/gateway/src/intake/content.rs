@@ -68,6 +68,7 @@ pub(crate) fn plain_text(encoded: &[u8]) -> Option<&str> {
 }
 
 /// A `Content` of which a decoder skips all other fields.
+/// Its tag must equal that of `Content.markdown` in the contract.
 #[derive(Message)]
 struct MarkdownField {
     #[prost(bool, tag = "8")]
@@ -83,6 +84,7 @@ pub(crate) fn is_markdown(encoded: &[u8]) -> bool {
 /// number of forwarded messages around it.
 fn walk(part: &Part, mut rest: &[u8], depth: u32) -> Result<(), Failure> {
     // How often each field of `part.fields` has occurred, by its index.
+    // `FIELDS_MAX` must be at least the number of fields of the largest part.
     let mut found = [0_u32; FIELDS_MAX];
     while !rest.is_empty() {
         let (number, wire_type) = decode_key(&mut rest).map_err(malformed)?;

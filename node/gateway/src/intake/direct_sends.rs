@@ -55,6 +55,7 @@ impl PendingSend {
 }
 
 /// The hash of a conversation's id. The id itself would keep its receive buffer in memory.
+/// After a collision, a first message may skip the node's check. The shard then rejects it.
 type Fingerprint = u64;
 
 #[derive(Default)]

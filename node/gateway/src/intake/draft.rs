@@ -7,6 +7,9 @@
 //! The types enforce the order: only the intake's checks turn a draft into an [`Accepted`] one. So
 //! no call can store a content that has skipped them. "The filters" are the moderators' word lists,
 //! and "the webhook" is the application backend's review.
+//!
+//! A *broadcast* is a conversation that reaches all users. A *price* is the work that a request is
+//! charged against its user's budget.
 
 use std::sync::Arc;
 
@@ -277,6 +280,7 @@ impl Accepted<'_, Edit> {
 /// A message from the history of another system.
 pub(crate) struct Import {
     id: ClientMessageId,
+    /// Its position in this cluster, which must be the conversation's next one.
     seq: Seq,
     sent_at: TimestampMs,
     edited_at: Option<TimestampMs>,
@@ -349,7 +353,8 @@ fn imported_expiry(
 }
 
 impl Accepted<'_, Import> {
-    /// The command, without former contents.
+    /// The command, without former contents. The caller adds those, and sets `is_continuation` for
+    /// each message of a call but the first.
     pub fn command(self) -> ImportMessage {
         let Self(draft) = self;
         let edited = |at| {

@@ -86,13 +86,16 @@ impl FileAccess<'_> {
 
         for (&file, (record, holders)) in files.iter().zip(&found) {
             let Some(record) = record else { continue };
+            // The uploader needs no use of the file. For other users it is `readable` only while it
+            // is stored, and has a reference that is not released.
             if self.is_own(record) {
                 allowed.insert(file);
             } else if let Some(info) = record.readable() {
                 uses.extend(holders.iter().map(|holder| (file, holder.clone())));
                 if record.references > FEW_HOLDERS_MAX as u64 {
                     // The holders that were read may all be forwards. So the places where the
-                    // uploader has put the file are asked, too.
+                    // uploader has put the file are asked, too: `first_holders`, their posts and
+                    // their profile.
                     let first = record.first_holders.iter();
                     uses.extend(first.map(|holder| (file, holder.clone())));
                     let posts = Holder::Conversation(ConversationId::posts(&info.uploader));
@@ -130,7 +133,7 @@ impl FileAccess<'_> {
         });
         // A key that is bound to conversations, or a support agent in the console, must not read
         // what the user has sent elsewhere. So it has the uploader's right only until the file's
-        // first use.
+        // first use. `None` asks for all conversations, which fails only for such a key.
         let is_limited = caller.may_use_conversation(None).is_err()
             || (matches!(caller, Caller::Console(_)) && self.uploaders == Uploaders::User);
         let is_uploader =
@@ -179,6 +182,7 @@ impl FileAccess<'_> {
     }
 
     /// Returns the files that the user sees at one of these holders.
+    /// `prepay` charges the estimated work to the user's rate limit before the shards do it.
     async fn seen(&self, mut uses: Vec<(MediaId, Holder)>) -> Result<Vec<MediaId>, Failure> {
         work::prepay(work::price(SEEK_PRICE, uses.len()))?;
         uses.retain(|(_, holder)| self.may_ask(holder));

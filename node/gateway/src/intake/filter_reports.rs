@@ -198,6 +198,7 @@ impl Intake {
         let (limits, user) = (&self.admission.limits, &source.user);
         // A report quotes the text, so none may be stored for an erased user. If the check below
         // does not see an erasure yet, that erasure waits for this activity.
+        // `Caller::Anyone` has no token, because the report does not depend on a credential.
         let _activity = self.reports.active_users.begin(&Caller::Anyone, user);
         let deadline = Instant::now() + limits.op_timeout;
         if self.is_deleted(user, deadline).await? {
@@ -220,6 +221,7 @@ impl Intake {
             expense: Expense::FilterReport(rand::random()),
             per_day: REPORTS_PER_DAY.into(),
         };
+        // Beyond the daily budget this fails, and the report counts as dropped.
         self.shards.execute(&spend, deadline).await?;
 
         let command = CreateReport {
@@ -231,6 +233,7 @@ impl Intake {
                 comment,
                 unverified_texts: Vec::new(),
             }),
+            // `create_report` of the shards reads the profile, and adds it.
             profile: None,
             has_webhook: limits.reports.has_webhook,
         };

@@ -10,6 +10,9 @@
 //! A copy that differs, or whose original cannot be read, is not rejected: it only gets no mark.
 //! The intake calls `verify_forwards` before the filters. It applies the result again after the
 //! filters and the review webhook, so that a copy which they have changed loses its mark.
+//!
+//! The *intake* is the gateway's path for new and edited messages. A *checked* content has passed
+//! its limits. `FORWARDS_DEPTH_MAX` is one of them, and bounds the recursion in this file.
 
 use bytes::Bytes;
 use carillon_api::error::Failure;
@@ -86,6 +89,7 @@ impl Intake {
             let Some(mut source) = copy.source.take() else {
                 continue;
             };
+            // The source may name a direct conversation in the short form `@bob`.
             direct::resolve(actor.user, &mut source.conversation_id);
             let seq = Seq(source.seq);
             let conversation = ConversationId::parse(source.conversation_id)?;
@@ -106,6 +110,7 @@ impl Intake {
         }
 
         let reads = async move {
+            // The reads count against the sender's limit of processor time, before they begin.
             work::prepay(work::price(ORIGINAL_PRICE, checks.len()))?;
             let checks = stream::iter(checks).buffer_unordered(QUERIES_CONCURRENT_MAX);
             checks.try_collect::<Vec<_>>().await
@@ -205,6 +210,7 @@ fn leave_out(original: &mut v1::Content, copy: &v1::Content) {
     clear_like(&mut original.mentioned_user_ids, &copy.mentioned_user_ids);
     clear_like(&mut original.mentions_all, &copy.mentions_all);
     clear_like(&mut original.markdown, &copy.markdown);
+    // `zip` ignores surplus attachments. The comparison in `is_copy_of` still finds them.
     for (original, copy) in original.attachments.iter_mut().zip(&copy.attachments) {
         match (&mut original.kind, &copy.kind) {
             (Some(Kind::Image(original)), Some(Kind::Image(copy))) => {

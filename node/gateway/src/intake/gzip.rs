@@ -22,7 +22,7 @@ use crate::admission::work::Meter;
 
 /// Size of a compressed part, in bytes. It inflates to about 512 KiB at most.
 const PART_BYTES_MAX: usize = 512;
-/// The price of a part. It is that of the slowest ones.
+/// The processor time that a caller pays before each part. It is that of the slowest parts.
 const PART_PRICE: Duration = Duration::from_millis(1);
 /// The memory of a decoder, in bytes.
 const DECODER_BYTES: usize = 80 << 10;
@@ -84,6 +84,8 @@ impl Inflater {
 
         // From here on, the inflated bytes count as a part of the request.
         drop(charge);
+
+        // `finish` writes what the decoder still buffers, so the size needs another check.
         let inflated = decoder.finish().map_err(invalid)?;
         check_size(&inflated, bytes_max)?;
         if let Some(permit) = &self.permit {

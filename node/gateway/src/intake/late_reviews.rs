@@ -139,6 +139,7 @@ impl Intake {
             return;
         };
         self.reports.metrics.late_reviews_dropped.inc();
+        // A full node is not this sender's fault, so only the metric records that text.
         if let Full::Sender(late) = full {
             self.report_late(&late, "The user has sent too much for a late review")
                 .await;
@@ -183,6 +184,8 @@ impl Intake {
                 "The late review would change it".to_owned()
             }
             Ok(_) => return,
+            // This text may have stopped the backend, so it must not be sent again. Its report
+            // tells the moderators about the dropped texts, too.
             Err(why) => {
                 let further = self
                     .reports

@@ -6,6 +6,9 @@
 //! An upload is temporary until something uses it. Storing it has two steps: `refer` records its
 //! *holder*, the conversation or user that uses it, and `retain` keeps its object in the bucket.
 //! Without a configured store, addresses are ordinary text and nothing happens here.
+//!
+//! A *checked content* is the protobuf encoding of a message's content, after [`content`] has
+//! validated it.
 
 use std::collections::BTreeMap;
 
@@ -87,6 +90,9 @@ impl Intake {
 
     /// Adds the holder's references to the files that a checked content names, and stores them. It
     /// checks no access: [`Self::check_media`] does that for what a user has sent.
+    ///
+    /// `by` is the user who attaches the files. Only its uploader may revive a file whose
+    /// references have all ended.
     pub(super) async fn store_media(
         &self,
         holder: &Holder,

@@ -41,6 +41,9 @@
 //! to the sender. A *reserved* kind of conversation or attribute is only for the backend. The steps
 //! are split into two functions so that a plain text, the common case, passes without any wait.
 //!
+//! The type `P` says which request has made the draft. `HAS_CONVERSATION_LIMIT` holds for sent and
+//! scheduled messages, `IS_HISTORY` for imports, and `IS_STORED_WITH_USER` for scheduled messages.
+//!
 //! Owner of the state: [`Intake`] has the compiled filters, and the queue of their reports.
 
 pub(crate) mod consent;
@@ -221,6 +224,7 @@ impl Intake {
         }
         if !P::IS_HISTORY && self.names_media(&draft.content) {
             let Actor { caller, user } = draft.actor;
+            // A content with more files is rejected, so the sender pays for at most this number.
             let files = named_files(&draft.content).len().min(CONTENT_FILES_MAX);
             self.admission.pay_files(caller, user, files)?;
         }

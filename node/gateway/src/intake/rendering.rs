@@ -44,6 +44,7 @@ pub(super) fn without_marks(text: &str, styles: &[TextStyle]) -> Option<String> 
             style.start as usize,
             style.start as usize + style.length as usize,
         );
+        // A style that reaches beyond the text hides nothing.
         let (before, after) = (units.get(..start)?, units.get(end..)?);
         let [openings, closings] = marks(style.style.as_ref()?)?;
         let opening = openings

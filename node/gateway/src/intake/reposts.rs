@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use crate::admission::work::{self, ORIGINAL_PRICE};
 use crate::intake::{Actor, Draft, Intake, Purpose, content};
 
-/// The repost of a content, if it has one.
+/// The repost of a content, if it has one. The check of a content rejects a second one.
 pub(crate) fn repost_of(content: &v1::Content) -> Option<&v1::Repost> {
     let mut attachments = content.attachments.iter();
     attachments.find_map(|attachment| match &attachment.kind {
@@ -67,6 +67,7 @@ impl Intake {
         conversation: &ConversationId,
         encoded: &mut Bytes,
     ) -> Result<bool, Failure> {
+        // "Plain" means only a text here. Such a content is not decoded, and counts as empty.
         let mut content = content::unless_plain(encoded);
         let Some(repost) = repost_mut(&mut content) else {
             return Ok(false);
@@ -103,7 +104,8 @@ impl Intake {
         let (actor, named) = (draft.actor, repost.clone());
         let deadline = Instant::now() + self.admission.limits.op_timeout;
 
-        // An author can still edit their own words after the original is gone.
+        // An author can still edit their own words after the original is gone. So an edit that
+        // keeps the repost needs no check. This reads the edited post, and not its original.
         if let Some(seq) = draft.purpose.edited_seq() {
             let stored = self.read_original(actor, draft.conversation.clone(), seq, deadline);
             let stored = stored.await?.unwrap_or_default();
@@ -132,6 +134,8 @@ impl Intake {
         deadline: Instant,
     ) -> Result<v1::Content, Failure> {
         let (conversation, seq) = source_of(repost)?;
+        // The sender pays for the read from their budget of work. `metered` charges it also for a
+        // frame of a stream, which is no call.
         let read = async move {
             work::prepay(ORIGINAL_PRICE)?;
             self.read_original(actor, conversation, seq, deadline).await

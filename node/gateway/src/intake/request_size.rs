@@ -261,6 +261,7 @@ impl<'a> Count<'a> {
                     if self.content_bytes > CONTENT_BYTES_MAX {
                         return None;
                     }
+                    // The loop has counted this field once already.
                     self.fields += FIELDS_PER_MESSAGE - 1;
                     self.walk(inner, value, depth + 1)?;
                 }

@@ -48,6 +48,8 @@ impl Intake {
         draft: &Draft<'_, P>,
     ) -> Result<(), Failure> {
         let caller = draft.actor.caller;
+        // Imported history and the drafts of backends are *exempt*. A *plain* content has only a
+        // text, and therefore no attributes.
         if self.denied_attributes(caller).is_empty()
             || draft.is_exempt()
             || content::is_plain(&draft.content)

@@ -40,6 +40,8 @@ pub(super) async fn ask(
         kind: v1::ReviewKind::Message.into(),
         ..Default::default()
     };
+
+    // The purpose, such as a new message or an edit, adds the fields that name the message.
     draft.purpose.identify(&mut request);
     outcome(webhook, &request).await
 }

@@ -7,6 +7,10 @@
 //! reports it. Visible text is what a user writes and others see. There are three ways in:
 //! `filter_draft` for the content of a message, `screen` for other calls, and `allows_at_once` for
 //! frames that cannot wait. All walk the fields by reflection, so one table lists the visible ones.
+//!
+//! A *draft* is a message that the intake still checks. A *flagged* text is one for the moderators'
+//! queue. `pay_filtering` charges the caller for a request above `FILTERED_BYTES_FREE`. The checks
+//! that cannot wait charge nothing, so they accept only shorter ones.
 
 use std::sync::Arc;
 
@@ -197,6 +201,7 @@ fn check_sizes(request: &mut DynamicMessage) -> Result<(), Failure> {
             _ => {}
         }
         // No valid request has this much text.
+        // The visitor returns a replacement for the text, and `None` keeps it.
         bytes += text.len();
         within("text_bytes_max", CONTENT_BYTES_MAX, bytes).map(|()| None)
     })

@@ -4,6 +4,9 @@
 //! The budget is in the user's shard. A node takes a part of it in advance, the **allowance**, and
 //! pays from that first. So an ordinary send needs no further command.
 //!
+//! An allowance is a token bucket (`STORAGE_ALLOWANCE`). It starts full with 256 KiB, and gains 16
+//! bytes a second without charge. So a user who writes little never touches the budget.
+//!
 //! Owner of the state: the rate limiter has the allowances.
 
 use std::time::Duration;
@@ -55,6 +58,7 @@ impl Intake {
         let paid = self.pay_storage(actor, size_bytes, now).await;
 
         // The reserve is an allowance under the key of user and method, at a multiple of the price.
+        // The budget never refills it: it lives on the bucket's free start and rate.
         if paid.is_err() && method.quota() != Quota::Sends {
             let key = method_key(actor.user.as_bytes(), method.name());
             let price = (size_bytes as u64 + WRITE_BYTES) * RESERVE_PART;

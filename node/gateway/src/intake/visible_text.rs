@@ -6,7 +6,7 @@
 //! [`for_each_visible_text`] walks any protobuf message by reflection, and looks up each field in
 //! that table. Its result for a field is a *row*: the name and the class, or `None` for a hidden
 //! field. *Marks* are the characters around a styled part, as in `b**a**d`, which readers do not
-//! see.
+//! see. A filter rejects a text, or *masks* a word in it by replacing it with stars.
 
 use std::borrow::Cow;
 
@@ -74,7 +74,8 @@ const VISIBLE: &[(&str, TextClass)] = &[
     ("RateSupportConversationRequest.comment", Prose),
 ];
 
-/// The kind of a unary request that has visible text. Those with a content make a draft instead.
+/// The kind of a unary request that has visible text. Requests with a message's content have none
+/// here: the intake checks that content on the path of messages.
 pub(crate) fn kind_of(request: &str) -> Option<ReviewKind> {
     Some(match request {
         "AddContactRequest" => ReviewKind::ContactRequest,
@@ -111,7 +112,8 @@ pub(super) fn for_each_visible_text(
     message: &mut DynamicMessage,
     visit: &mut Visit<'_>,
 ) -> Result<(), Failure> {
-    // The user who forwards a verified copy has not chosen the id of its sender.
+    // A forwarded copy is verified if the node has found it equal to its original; the node resets
+    // any other claim. The user who forwards such a copy has not chosen the id of its sender.
     // `has_field_by_name` is true only if the message has such a field, and it is set.
     let is_verified = message.has_field_by_name("verified");
     for (field, value) in message.fields_mut() {

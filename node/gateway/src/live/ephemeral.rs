@@ -75,6 +75,7 @@ impl EphemeralEvents {
             // Only nodes send these, after they have checked them.
             Some(Kind::ReadSeq(_) | Kind::DeliveredSeq(_) | Kind::Partial(_)) | None => false,
         };
+        // The sender is the stream's user, whatever the event says. The leader checks their access.
         if is_allowed && let Ok(conversation) = ConversationId::copied(&event.conversation_id) {
             self.send(user, &conversation, event.kind);
         }

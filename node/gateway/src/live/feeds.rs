@@ -35,7 +35,8 @@ use tokio::time::Instant;
 use crate::live::Live;
 use crate::session::Session;
 
-/// Minimum time between two frames to a stream.
+/// Minimum time between two frames to a stream. Each frame makes the client read its feed, so this
+/// limits those reads, and delays a new post by at most as long.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The number of the next watch.
@@ -180,6 +181,7 @@ impl Live {
         let mut topics = BTreeSet::new();
         while watch.wait_for_mark().await {
             if watch.is_on.load(Ordering::Acquire) {
+                // The flag is cleared before the query, so a change during it causes another one.
                 if watch.has_stale_topics.swap(false, Ordering::AcqRel)
                     && let Err(failure) = self.renew_feed_topics(&watch, &mut topics).await
                 {

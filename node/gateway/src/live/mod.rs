@@ -136,6 +136,9 @@ impl Live {
 
     /// Removes a listener. The shard's leader must know whether the user has none, one or more. So
     /// it is told only if at most one remains.
+    ///
+    /// The leader may delay a delivery to a user who has got the live message. That proves nothing
+    /// for a user with several streams, because it names no stream.
     pub fn unlisten(&self, user: &UserId, listener: &Listener) {
         if let Some(0 | 1) = self.registry.remove(user, listener) {
             self.subscriptions.listeners_changed(user.clone());
@@ -221,7 +224,8 @@ impl Live {
 
 impl Sessions for Live {
     fn on_push(&self, push: Push<'_>) {
-        // The first two kinds use the way of inbox entries, but only end streams.
+        // The pushes of the first two arms have the format of inbox entries, but are in no inbox.
+        // They end streams.
         match push {
             Push::Inbox {
                 kind: EntryKind::DeviceEnded,

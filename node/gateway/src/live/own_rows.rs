@@ -20,7 +20,8 @@ use tokio::time::Instant;
 use crate::live::Live;
 use crate::live::registry::{InboxWaiter, Listener};
 
-/// Maximum time that a command waits for a delivery to its row.
+/// Maximum time that a command waits for a delivery to its row. A longer wait saves retries, but
+/// occupies one of the user's limited listeners for longer.
 const DELIVERY_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Listens to an inbox until it is dropped.
@@ -121,6 +122,8 @@ impl Live {
             Err(failure) if failure.reason == Reason::ConversationNotFound => return Ok(false),
             found => found?,
         };
+        // The id of a support conversation names its team and its customer. Only the customer and
+        // the assigned agent get a row.
         Ok(match id.support_pair() {
             Some((_, customer)) => {
                 let status = conversation.support;

@@ -40,7 +40,8 @@ use crate::live::presence::table::{KnownPresence, PresenceTable, SharedPresence,
 use crate::session::Session;
 use crate::session::frames::put_frame;
 
-/// Maximum number of streams that get their changes in one turn.
+/// Maximum number of streams that get their changes in one turn. A *turn* is one pass of
+/// `report_presence`. Its limits bound how long it holds the table and delays other work.
 const STREAMS_PER_TURN_MAX: usize = 64;
 /// Maximum number of users whose presence expires in one turn.
 const EXPIRIES_PER_TURN_MAX: usize = 1_000;
@@ -161,6 +162,7 @@ impl Live {
                 self.send_presences(&report.watcher, std::mem::take(&mut report.news));
                 if !report.unshared.is_empty() {
                     // In a task, because a shard without a leader must not delay the other streams.
+                    // The loop waits only if `READS_MAX` reads run, each at most `READ_TIMEOUT`.
                     let (permit, live) = (reads.clone().acquire_owned().await, self.clone());
                     task::spawn(async move {
                         live.read_for_watcher(report.watcher, report.unshared).await;
@@ -214,6 +216,7 @@ impl Live {
             let mut table = self.watches.table.lock();
             table.repeat(watcher.stream, &users, Instant::now());
         }
+        // The stream wakes with the next round, so frames that are queued together share a write.
         self.push_rounds.add(wakers);
     }
 

@@ -9,7 +9,8 @@
 //! Large groups and rooms have their messages in no inbox; a stream gets those of a room while it
 //! has entered it.
 //!
-//! Owner of the state: striped locks, each held during one push.
+//! Owner of the state: striped locks, each held during one push. A push calls the sessions under
+//! that lock, so those methods of `Session` must not block or call the registry.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -231,8 +232,9 @@ impl Registry {
     }
 
     /// Pushes a message of a large group, as a complete frame, to the streams of a user. Those of a
-    /// non-member get it only if they have entered the room. Returns false if the user has no
-    /// listeners for it. Adds the wakers that must be woken to send it.
+    /// non-member get it only if they have entered the room. Adds the wakers that must be woken to
+    /// send it. Returns whether the user has any listener here, even if no stream has taken the
+    /// frame.
     pub fn push_timeline(
         &self,
         user: &UserId,

@@ -21,6 +21,11 @@
 //! user's large groups. A topic is *needed* if a stream or a call here uses it, and *ended*
 //! otherwise.
 //!
+//! A *listener* is a stream or a waiting call that follows an inbox. A *room* has no members: its
+//! *participants* are the streams that have entered it. A *broadcast* is a room whose id begins
+//! with `broadcast:`. A *live message* is a copy that a watching stream gets before the inbox
+//! entry.
+//!
 //! Owner of the state: the mutex around the marks. A task ends when no topic is marked.
 
 mod resume;
@@ -354,6 +359,7 @@ impl Subscriptions {
     /// Passes the next entry of a timeline to the streams of its subscribers.
     pub fn on_timeline_update(&self, update: &TimelineUpdate) {
         let stale = self.timelines.on_update(update);
+        // These users have no listeners here. The mark removes them from their groups' timelines.
         for user in stale.users {
             self.mark(Topic::LargeGroups(user));
         }
@@ -417,6 +423,7 @@ impl Subscriptions {
     async fn run(self: Arc<Self>, task: Task) {
         let mut backoff = BACKOFF;
         loop {
+            // Presence is the only kind that yields to other work while the node is overloaded.
             if task.0 == PRESENCE && self.backlog(task) < PRESENCE_BACKLOG_MAX {
                 self.overload.turn(Priority::Presence).await;
             }
@@ -438,6 +445,8 @@ impl Subscriptions {
                 Ok(states) => {
                     backoff.reset();
                     self.apply_answer(batch, states);
+                    // A full batch suggests that more users wait, so only a smaller one is followed
+                    // by a pause.
                     if task.0 == PRESENCE && topics < PRESENCE_USERS_MAX {
                         tokio::time::sleep(PRESENCE_PAUSE).await;
                     }

@@ -75,6 +75,7 @@ impl Live {
         let mut topics = BTreeSet::new();
         let needed = BTreeSet::from([FeedTopic::Source(team.clone())]);
         self.set_feed_topics(&watch, &mut topics, needed);
+        // The first frame needs no push: the queue may have changed before the subscription.
         watch.mark();
 
         while watch.wait_for_mark().await {

@@ -21,6 +21,9 @@
 //! [`Timelines::apply_answer`]. The *epoch* is a number that changes whenever users may have lost
 //! access to a parent's threads.
 //!
+//! A group has one refresh at a time, because one task sends the queries of its shard. `request`
+//! relies on that when it clears `removed`.
+//!
 //! Owner of the state: the mutex. It is held while entries are queued to streams, which keeps them
 //! in order. Invariant: a stream that got a `TimelineHead` gets every later entry in order, or
 //! another `TimelineHead`.
@@ -186,6 +189,7 @@ impl Group {
                 }
             }
         }
+        // `All` keeps the users who have left as subscribers, until the leader has answered.
         self.accept(update.seq, &RemainingMembers::All)
     }
 
@@ -377,8 +381,9 @@ impl Timelines {
         }
     }
 
-    /// Starts over with all groups, and removes their ends: a group would drop new entries with
-    /// positions that it has seen. Returns the groups: they must be refreshed.
+    /// Starts over with all groups after a restore or a recovery, which may reuse positions. It
+    /// removes their ends, because a group would drop new entries with positions that it has seen.
+    /// Returns the groups: they must be refreshed.
     pub fn rewind(&self) -> Vec<ConversationId> {
         let mut state = self.state.lock();
         for group in state.groups.values_mut() {
@@ -397,7 +402,8 @@ impl Timelines {
         if let RemainingMembers::AllBut(removed) = &update.remaining
             && !is_thread
         {
-            // Removed users must enter again if they return. Visitors get the entry in no inbox.
+            // Removed users must enter again if they return. Participants of a room get the entry
+            // in no inbox, so their streams get it here, before `accept` removes the users.
             let (common, mut wakers) = (frames.common(), Vec::new());
             for user in removed {
                 let frame = frames.own(user).unwrap_or_else(|| common.clone());

@@ -131,6 +131,7 @@ pub(crate) struct WatchersRequest {
 /// The streams of this node that watch conversations.
 pub(crate) struct Watchers {
     router: Arc<Router>,
+    /// Wakes streams together in a *round*, so that each writes a burst of frames at once.
     push_rounds: Arc<PushRounds>,
     state: Mutex<State>,
 }
@@ -340,6 +341,7 @@ impl Watchers {
             let mut rest = &behind[..];
             while let Some((_, first)) = rest.first() {
                 let after = first.after();
+                // `None` groups the watchers that need a first frame, and no others.
                 let last = after.map(|after| after + REVISIONS_APART_MAX);
                 let near = rest.partition_point(|(_, watcher)| watcher.after() <= last);
                 let watchers;
@@ -379,6 +381,8 @@ impl Watchers {
                     .is_some_and(|session| session.has_space())
                 {
                     behind.push((user.clone(), watcher.clone()));
+                    // The copy takes the mark along. So a reaction during the query sets a new one,
+                    // which `send` does not clear.
                     watcher.reacted_after = None;
                 } else {
                     has_slow = true;
@@ -473,6 +477,7 @@ impl Watchers {
             });
 
             // `take_behind` has cleared this. It is set again until all own reactions are sent.
+            // With `more`, the answer ends early, and the user's reaction may be in the next one.
             let mut reacted_after = before.reacted_after;
             if let Some((answer, _)) = answer.filter(|_| is_sent) {
                 watcher.revision = watcher.revision.max(Some(answer.revision));
@@ -505,7 +510,8 @@ fn update_frame(
             view.own_reactions.get(index as usize),
             &mut message.annotations,
         ) {
-            // `own` has one bit for each reaction of the message, in their order.
+            // `own` has one bit for each reaction of the message, in their order. Its 32 bits
+            // suffice for `REACTIONS_MAX`.
             for (bit, reaction) in annotations.reactions.iter_mut().enumerate() {
                 reaction.own = Some(own >> bit & 1 == 1);
             }

@@ -52,6 +52,7 @@ impl Begun {
         let shown = Subject::of_response(self.method, response, &self.named)
             .map_err(|error| Failure::internal(format!("cannot audit the response: {error}")))?;
         if !shown.targets.is_empty() {
+            // This is a further record. The handler has succeeded already, so it ends at once.
             let latest = Instant::now() + audit.call_timeout;
             let deadline = self.deadline.unwrap_or(latest).min(latest);
             audit
@@ -178,6 +179,8 @@ fn subject(
     let Some(user) = named_user(headers) else {
         return Ok(None);
     };
+    // Only reads, and changes that may give other users access, name more than their user. A send
+    // would otherwise wait for a record of each conversation.
     if !Subject::has_details(method) {
         return Ok(Some(Subject::as_user(user)));
     }
@@ -190,6 +193,7 @@ fn subject(
 
 /// Records the result of a call. A stream has it at its end. If the conversations of a response
 /// cannot be recorded, the caller gets that error instead of the response.
+/// A call or a stream that is dropped earlier gets the result `CANCELLED` from [`RecordedCall`].
 pub(super) async fn end(
     audit: &Audit,
     begun: Box<Begun>,

@@ -77,6 +77,8 @@ impl Dispatcher {
 
 /// A service that is open to every authenticated caller. The inner service is created by the first
 /// call, and its `poll_ready` is never asked. So it must be one that is always ready.
+///
+/// It wraps gRPC reflection. Most nodes get no such call, and so never decode the descriptors.
 #[derive(Clone)]
 pub struct AuthenticatedService<S> {
     inner: Arc<LazyLock<S, Box<dyn FnOnce() -> S + Send>>>,

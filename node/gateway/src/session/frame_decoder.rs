@@ -21,8 +21,8 @@ use tonic::{Code, Status};
 use crate::admission::pacer::Pacer;
 use crate::session::frames::{ClientFrame, Frame};
 
-/// Number of bytes outside of a content that count as one more frame for the [`Pacer`]. They may
-/// be 64 fields, each of which is decoded before any limit is checked.
+/// Number of bytes outside of a content that count as one more frame for the [`Pacer`]. An empty
+/// field takes 2 bytes, so they may be 64 fields. Each is decoded before any limit is checked.
 const FIELD_BYTES_PER_FRAME: usize = 128;
 
 /// Reads [`ClientFrame`]s from the body of a request.
@@ -30,7 +30,8 @@ pub(crate) struct FrameDecoder {
     /// The mutex is never locked, because `get_mut` needs no lock. It makes the decoder `Sync`.
     body: Mutex<Body>,
     received: BytesMut,
-    /// Charges the decoding to the stream's user.
+    /// Charges the decoding to the stream's user, whose streams pause once they cost too much.
+    /// `None` if the caller has no limit.
     pacer: Option<Pacer>,
 }
 
@@ -55,7 +56,8 @@ impl FrameDecoder {
             }
             let error = match ready!(Pin::new(self.body.get_mut()).poll_frame(cx)) {
                 Some(Ok(part)) => match part.data_ref() {
-                    // A copy: the ids of a hello would hold the read buffer of the connection.
+                    // A copy: decoded fields are slices of these bytes. The ids of a hello last as
+                    // long as the stream, and would hold the read buffer of the connection.
                     Some(data) => {
                         self.received.extend_from_slice(data);
                         continue;

@@ -167,6 +167,8 @@ pub(crate) fn put_inbox_entry(out: &mut BytesMut, entry: &Entry<'_>) {
     put_number(out, ENTRY_UNREAD, entry.unread.into());
     put_number(out, ENTRY_MENTIONS, entry.mentions.into());
     match entry.kind {
+        // A message is written above. The other four kinds must not get here: `entry_len` has
+        // counted a subject, so the frame would be shorter than its prefix says.
         EntryKind::Message
         | EntryKind::Enlarging
         | EntryKind::DeviceEnded

@@ -13,7 +13,8 @@
 //! calling it, so that a burst of them causes one write.
 //!
 //! A stream ends in one of two ways. `finish` and `send_away` first wait for the answers to its
-//! sends. All others close it at once, and [`Unsent`] says whether the queued frames still go out.
+//! sends. The other methods that end it do so at once, and [`Unsent`] says whether the queued
+//! frames still go out. A *send* is a client's request to store a message.
 //!
 //! Owner of the state: the mutex around the queue. It is held while one frame is encoded; wakers
 //! are called after it is released.
@@ -72,6 +73,7 @@ struct Inner {
 pub(crate) struct Session {
     inner: Mutex<Inner>,
     /// Wakes the reader task, which waits for space in the queue or for the stream's end.
+    /// It holds one waker, so only that task may call `poll_gate`, `ending` and `closed`.
     reader: AtomicWaker,
     metrics: Arc<GatewayMetrics>,
     tracer: Option<Arc<Tracer>>,
@@ -207,6 +209,7 @@ impl Session {
             PushOutcome::Delivered | PushOutcome::DeliveredAfterGap => {
                 self.metrics.deliveries.inc();
             }
+            // The queue has dropped an older message of the room for this one.
             PushOutcome::DeliveredForOlder => {
                 self.metrics.deliveries.inc();
                 self.metrics.skipped.inc();
@@ -267,7 +270,8 @@ impl Session {
     }
 
     /// Starts deliveries. `head` is the inbox's end; `welcome` gets the end after which deliveries
-    /// start and returns the frame to queue first. Returns false if the stream is already ending.
+    /// start and returns the frame to queue first. That end exceeds `head` if newer pushes were
+    /// dropped during the registration. Returns false if the stream is already ending.
     pub fn go_live(&self, head: u64, welcome: impl FnOnce(u64) -> Frame) -> bool {
         self.change(|queue| match queue.go_live(head) {
             Some(head) => {

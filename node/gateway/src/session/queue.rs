@@ -72,7 +72,7 @@ enum Phase {
     Registering { dropped_max: u64 },
     /// Deliveries are queued.
     Live,
-    /// Accepts nothing new. Ends when the last send is answered.
+    /// Accepts nothing new. Ends when the last send and the last read mark are answered.
     Finishing(End),
     /// Ends with this status once the queue is sent; `None` if the status has been sent.
     Closed(Option<Status>),
@@ -242,6 +242,8 @@ impl SessionQueue {
             None if !is_member => return PushOutcome::Dropped,
             None => {}
         }
+
+        // This message must not precede the pending head, so the head moves to cover it.
         if let Some(last) = self.pending_heads.get_mut(group) {
             *last = seq;
             return PushOutcome::Dropped;
@@ -319,6 +321,7 @@ impl SessionQueue {
         fits
     }
 
+    /// Under overload, the router prefers the send of a stream that waits for no other one.
     pub fn has_sends_in_flight(&self) -> bool {
         self.sends_in_flight > 0
     }

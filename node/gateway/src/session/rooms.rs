@@ -23,6 +23,7 @@ use crate::session::frames::put_frame;
 /// Maximum number of rooms that a stream may enter.
 pub(crate) const ROOMS_MAX: usize = WATCHED_CONVERSATIONS_MAX;
 /// Maximum number of waiting messages of a room, for each stream.
+/// A higher one lets a stream survive longer bursts, but shows it older messages.
 pub(crate) const ROOM_WAITING_MAX: usize = 256;
 
 /// A waiting frame.
@@ -109,6 +110,8 @@ impl Rooms {
     }
 
     /// Moves waiting frames to a buffer, until the buffer has `bytes_max`.
+    /// The last frame may exceed that size. Rooms are emptied in the order of entering, and each
+    /// call starts with the first. So on a slow stream, a busy room makes later ones skip messages.
     pub fn fill(&mut self, buffer: &mut BytesMut, bytes_max: usize) {
         for room in &mut self.0 {
             while buffer.len() < bytes_max

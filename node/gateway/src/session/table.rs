@@ -149,6 +149,7 @@ impl SessionTable {
     }
 
     /// Stops accepting streams, because the node is drained. Waiting calls end over `spread`.
+    /// Open streams stay: the caller moves them with `Gateway::move_clients`.
     pub fn begin_drain(&self, spread: Duration) {
         self.set_phase(Phase::Draining { spread });
     }
@@ -238,7 +239,8 @@ impl SessionTable {
             .lock()
             .insert(number, Arc::downgrade(&session));
         if self.is_draining() {
-            // The drain may have begun in between and missed this session.
+            // The drain may have begun after `admit`, and listed the sessions before this one was
+            // inserted. The client reconnects without a delay (0).
             session.drain(0, self.next_node());
         }
         Ok((number, session))

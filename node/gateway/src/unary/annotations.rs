@@ -2,8 +2,8 @@
 //! `PinMessage`, `UnpinMessage` and `ListReceipts`.
 //!
 //! An *annotation* is a reaction or a pin. It creates no timeline entry and no inbox entry, so this
-//! node reports the change as an event. A *revision* numbers the changes of messages within a
-//! conversation.
+//! node reports the change to the application backend's webhook, as a *transient event*. A
+//! *revision* numbers the changes of messages within a conversation.
 
 use carillon_api::error::Failure;
 use carillon_api::pages::RECEIPTS;
@@ -151,7 +151,8 @@ impl Call {
         };
         let mut page = self.query(query).await?;
         // Only direct conversations show how far messages were delivered. The other user's shard
-        // knows that. A message that was read also counts as delivered.
+        // knows that. A message that was read also counts as delivered. The page omits the caller,
+        // so its only receipt is that of the other user.
         if conversation.is_direct()
             && let Some(receipt) = page.receipts.first_mut()
         {

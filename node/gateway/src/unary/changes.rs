@@ -24,11 +24,14 @@ impl Call {
         self,
         request: v1::EditMessageRequest,
     ) -> Result<v1::EditMessageResponse, Failure> {
+        // A `Draft` is a content that is not checked yet, and `accept` runs the checks on it.
         let accepted = self.accept(Draft::edit(self.actor(), request)?).await?;
         // A filter may want the new text reported to the moderators. That happens only after the
         // edit is stored.
         let flagged = accepted.flagged();
         let command = accepted.command(self.change_window_ms());
+        // An edit replaces the whole content. A user's edit must not remove a *reserved* attribute,
+        // one that only the application backend may set.
         let intake = &self.gateway.intake;
         intake
             .check_replaced_attributes(&self.caller, &command, self.deadline)
@@ -62,7 +65,8 @@ impl Call {
 
     /// How long after sending a message the caller may edit or delete it.
     pub(super) fn change_window_ms(&self) -> u64 {
-        // Application backends and operators have no time limit.
+        // Application backends and operators have no time limit. Consent plays no part here, but
+        // its rules exempt exactly these callers.
         if !ConsentRules::apply_to(&self.caller) {
             return ENDLESS_WINDOW_MS;
         }

@@ -68,7 +68,8 @@ impl Call {
             };
             self.execute(&command).await?;
             // Only now does the other user's shard hide or show the posts, so the caller's streams
-            // must read the feed again. This command tells them; its empty record changes nothing.
+            // must read the feed again. This command tells them if the caller has a follow record.
+            // Its empty record changes nothing, because a shard stores only a newer version.
             let command = UpdateFollow {
                 user: self.user.clone(),
                 author: other.clone(),

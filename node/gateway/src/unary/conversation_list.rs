@@ -49,6 +49,7 @@ impl Call {
             after,
             limit: page_entries(request.page_size, PAGE_ENTRIES_DEFAULT),
             now: now(),
+            // `rows` fills these in for its second scan.
             summaries: Default::default(),
         };
         // The generation changes when a recovery may have lost data. `rewind_inbox` needs the one
@@ -66,6 +67,8 @@ impl Call {
             )
         };
         let positions: Vec<_> = list.rows.iter().map(position).collect();
+
+        // `version` is the last entry of the inbox when the rows were read.
         let as_of = (list.version, history_generation.as_str());
         if self.rewind_inbox(&positions, as_of, &previews).await? {
             (list, token) = self.rows(query, earlier.as_ref()).await?;
@@ -106,6 +109,8 @@ impl Call {
         let refs = read_positions(&first.large_groups)?;
         let mut summaries = self.summaries(&refs).await?;
         for (group, summary) in &mut summaries {
+            // The earlier token has the end of each large group. A group with another end has
+            // changed.
             summary.has_news = earlier
                 .is_some_and(|earlier| !earlier.contains(group.as_str(), summary.last_seq.0));
         }

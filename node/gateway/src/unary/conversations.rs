@@ -27,6 +27,8 @@ use crate::unary::groups::settings;
 use crate::unary::{Call, members};
 
 /// Number of hash bits in a generated conversation id.
+/// A multiple of 4, because the id has them as hexadecimal digits. More bits make a collision of
+/// two groups less likely, and the id longer.
 const GENERATED_ID_BITS: u32 = 96;
 
 impl Call {
@@ -42,6 +44,7 @@ impl Call {
         } else {
             ConversationId::parse(request.conversation_id)?
         };
+        // Ids with ':' are the derived ones, such as `direct:ann,bob`.
         if !id.is_group() {
             let message = "only groups are created; choose an id without ':'";
             return Err(Failure::new(Reason::InvalidId, message).with("field", "conversation id"));
@@ -58,7 +61,8 @@ impl Call {
             }
         });
 
-        // A reserved prefix applies in each tenant.
+        // A reserved prefix applies in each tenant, so the check gets the id without the tenant's
+        // prefix. An id of another tenant leaves an empty text, which is rejected as an id.
         let in_tenant = id.as_str().strip_prefix(tenant.prefix());
         let in_tenant = ConversationId::copied(in_tenant.unwrap_or_default())?;
         self.check_not_reserved(kind, (!is_generated).then_some(&in_tenant))?;

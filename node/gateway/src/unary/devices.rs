@@ -36,6 +36,7 @@ impl Call {
             user: self.user.clone(),
             device,
         };
+        // The command also closes the device's stream.
         self.execute(&command).await?;
         Ok(v1::DeleteDeviceResponse {})
     }
@@ -54,6 +55,7 @@ impl Call {
         let users: Vec<UserId> = users
             .map(|id| UserId::copied(id))
             .collect::<Result<_, _>>()?;
+        // The users' shards return only what the caller may see, in the order of the request.
         let known = self.gateway.live.devices(&self.user, &users, self.deadline);
         let presences = known.await?.into_iter().map(presence);
         Ok(v1::GetPresenceResponse {

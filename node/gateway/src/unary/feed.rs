@@ -97,8 +97,8 @@ impl Call {
         })
     }
 
-    /// Reads the newest posts, and messages of the caller's channels or of all large groups. A
-    /// `before_message_id` of 0 starts at the newest one.
+    /// Reads the newest posts, and messages of the caller's channels. `all_groups` adds all large
+    /// groups, for a home timeline. A `before_message_id` of 0 starts at the newest message.
     async fn groups_before(
         &self,
         before_message_id: u64,
@@ -174,6 +174,7 @@ impl Call {
     }
 
     /// Fills in the originals of reposts, and drops the reposts that have nothing left to show.
+    /// Originals add bytes, so the last messages may no longer fit the page.
     async fn with_originals(
         &self,
         mut groups: ConversationMessages,

@@ -7,6 +7,9 @@
 //! The *fan-out* is the shard's background delivery. The direct write lets the follower's next call
 //! see the change. If an author's posts are not public, a follow is only a request until the author
 //! approves it.
+//!
+//! The two writes may arrive in any order. A follow record has a version, and the follower's shard
+//! keeps the newer one.
 
 use carillon_api::convert::conversation;
 use carillon_api::error::{Failure, Reason};
@@ -35,8 +38,11 @@ impl Call {
         request: v1::FollowRequest,
     ) -> Result<v1::FollowResponse, Failure> {
         let author = self.other_user(request.user_id)?;
+        // A follow may create the author's posts, which the application can reserve for its
+        // backend.
         self.check_may_begin(&ConversationId::posts(&author))
             .await?;
+        // This check and the change are separate steps, so concurrent calls can exceed the limit.
         let follows = self.author(&self.user).await?.follows;
         if follows >= FOLLOWS_MAX {
             // The limit applies only to a new author. So a retry of the last follow succeeds.

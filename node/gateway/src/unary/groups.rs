@@ -42,6 +42,7 @@ impl Call {
             return Ok(v1::UpdateConversationResponse { conversation });
         }
         // An uploaded avatar gets its reference first, so the group never names a deleted file.
+        // `Uploaders::User` counts only the uploads of the calling user as the call's own.
         let picture = change.avatar_url.as_ref();
         let (intake, holder) = (&self.gateway.intake, Holder::Conversation(id.clone()));
         intake
@@ -171,6 +172,7 @@ pub(super) fn settings(update: v1::ConversationUpdate) -> Result<SettingsChange,
         history_visibility,
         large_group_threshold: update.large_group_threshold,
         join_rule,
+        // For these two, each value is valid, and 0 means no limit.
         retention_days: update.retention_days,
         retention_entries: update.retention_entries,
         slow_mode_s,

@@ -27,6 +27,7 @@ impl Call {
             after: None,
             limit: PAGE_ENTRIES_MAX,
             now: now(),
+            // Summaries add the counts of large groups, which this search does not need.
             summaries: Default::default(),
         };
 
@@ -65,8 +66,9 @@ impl Call {
         let conversation = ConversationId::copied(&request.conversation_id)?;
         self.set_invite_code(request.conversation_id, invite_code.clone())
             .await?;
-        // If the call is repeated, the group has the code of its first attempt, so return the
-        // stored one. But do not return a code that another member has set meanwhile.
+        // A call that is repeated with its idempotency key changes nothing. The group then has the
+        // code of the first attempt, so return the stored one. But do not return a code that
+        // another member has set meanwhile.
         let stored = self.query(query::GroupInviteCode { conversation }).await?;
         if let Some(stored) = stored.filter(|stored| stored.creator == self.user) {
             stored.code.as_str().clone_into(&mut invite_code);
@@ -106,6 +108,8 @@ impl Call {
     }
 
     /// Whether the credential of an invitation or an invite code is still trusted.
+    /// It is not if the grantor's tokens were revoked since, or if its key is no longer trusted.
+    /// `account` must be that of the grantor.
     pub(super) fn trusts_grant(
         &self,
         group: &ConversationId,

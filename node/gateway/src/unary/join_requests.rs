@@ -59,6 +59,8 @@ impl Call {
             conversation: join.conversation.clone(),
             invite_code: join.invite_code.as_str().to_owned(),
         };
+        // The creators of the caller's invitation and of this code, each with the credential that
+        // they used. A credential ends, for example, when its user's tokens are revoked.
         let grantors = self.query(query).await?;
         if grantors.is_empty() {
             return Ok(());
@@ -90,6 +92,7 @@ impl Call {
     ) -> Result<v1::RejectJoinRequestsResponse, Failure> {
         let conversation = ConversationId::parse(request.conversation_id)?;
         let users = named_users(request.user_ids)?;
+        // This admits no user to the group. It limits the number of users, and charges the work.
         admit_members(users.len())?;
         let command = RejectJoinRequests {
             conversation,

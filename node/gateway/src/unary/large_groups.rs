@@ -34,6 +34,7 @@ impl Call {
         states: impl Iterator<Item = &'a mut v1::ConversationState>,
     ) -> Result<(), Failure> {
         let states: Vec<_> = states.collect();
+        // One pair of conversation and read position for each state, in the same order.
         let refs = read_positions(states.iter().map(|state| &**state))?;
         let summaries = self.summaries(&refs).await?;
         for (state, (group, _)) in states.into_iter().zip(&refs) {

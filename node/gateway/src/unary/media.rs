@@ -77,6 +77,8 @@ impl Gateway {
         let Some(actor) = actor else {
             return self.files().records(files, deadline).await;
         };
+        // Only this user's uploads count as the caller's own, not those of other users of an API
+        // key.
         let mut access = self.intake.file_access(actor, Uploaders::User);
         access.deadline = deadline;
         access.records(files).await

@@ -21,7 +21,9 @@ impl Call {
         let conversation = ConversationId::parse(request.conversation_id)?;
         let members = named_users(request.member_ids)?;
         admit_members(members.len())?;
-        // Each user's consent setting decides whether they are added or only invited.
+        // Each user's consent setting decides whether they are added or only invited. The group's
+        // shard cannot read those settings, so the command carries the answers. The application
+        // backend needs no consent.
         let is_new_group = false;
         let consent = self
             .gateway
@@ -59,6 +61,8 @@ impl Call {
             conversation,
             actor: self.user.clone(),
             members,
+            // A removed user cannot rejoin on their own for a while. With 0 seconds the shard
+            // applies its usual ban, and other values can only lengthen that.
             banned_until: ban_end(request.ban_seconds)?,
         };
         let (removed_ids, conversation) = changed(&self.execute(&command).await?);

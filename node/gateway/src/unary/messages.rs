@@ -86,6 +86,7 @@ impl Call {
             if fitting == page.messages.len() || query.request.page_size == 1 {
                 break (page, next);
             }
+            // `fitting` is at least 1, so the size falls to 1 at worst, which ends the loop.
             query.request.page_size = (query.request.page_size / 2).min(fitting as u32);
         };
         page.history_generation = generation;

@@ -128,6 +128,8 @@ pub(super) async fn answer(
     let activity = call.begin_activity();
     let answer = async move {
         call.check_account().await?;
+        // A user has a daily budget of stored bytes. The call pays before the review, so a user
+        // without budget causes no request to the webhook.
         let intake = &call.gateway.intake;
         intake
             .pay_storage_of_call(call.actor(), method, size_bytes)

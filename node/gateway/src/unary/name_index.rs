@@ -33,6 +33,7 @@ const RESULTS_DEFAULT: u32 = 20;
 /// Maximum number of profiles or groups on a page.
 const RESULTS_MAX: u32 = 100;
 
+/// Never 0, because `page_entries` turns 0 into the default. Callers subtract 1 from their limits.
 fn results_per_page(page_size: u32) -> usize {
     page_entries(page_size, RESULTS_DEFAULT).min(RESULTS_MAX) as usize
 }
@@ -107,6 +108,7 @@ impl Call {
             profiles.extend(self.nameless_members(&group, &search).await?);
         }
 
+        // Only the group's shard knows who is a member now.
         // The query may be the id of a stranger, and the users' shards learn of a departure late.
         let ids = Vec::from_iter(
             profiles
@@ -188,6 +190,8 @@ impl Call {
                 .exact
                 .as_ref()
                 .is_some_and(|id| id.as_str() == profile.user_id);
+            // Lower ranks are better. The id breaks ties, so a place is unique and can serve as a
+            // token.
             let rank = if is_exact {
                 0
             } else {

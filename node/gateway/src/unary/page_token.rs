@@ -60,6 +60,7 @@ impl DeletionPosition {
     /// The list of the sender's rows, which follows the last slot.
     pub const ROWS: u16 = SLOTS;
     /// In the deletion in one conversation: the list of its threads, which follows it.
+    /// Such a deletion has no list of rows, so the two can share a number.
     pub const THREADS: u16 = SLOTS;
 
     fn check(&self) -> Result<(), &'static str> {
@@ -118,6 +119,8 @@ pub(super) struct MatchPosition {
 /// missed with a probability of 10^-9.
 const FINGERPRINT_BYTES: usize = 5;
 /// Maximum number of large groups in a token. Further ones always count as changed.
+/// `TOKEN_CHARACTERS_MAX` in `carillon_api::pages` is sized for this number, so raise both
+/// together.
 const FINGERPRINTS_MAX: usize = 2_500;
 
 /// The state of a conversation list, after which `changed_after` returns the changes.

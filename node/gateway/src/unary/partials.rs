@@ -38,6 +38,9 @@ impl Call {
         };
         let events = &self.gateway.live.ephemeral_events;
         events.send_piece(&self.user, &conversation, piece, &answer.recipients);
+
+        // These users have asked to stop the message. The application backend learns that from this
+        // response.
         let stopped_by = answer.stopped_by.iter();
         Ok(v1::SendPartialMessageResponse {
             stopped_by_ids: stopped_by.map(|user| user.as_str().to_owned()).collect(),
@@ -49,6 +52,9 @@ impl Call {
     /// `NeedsLookup`, and this asks again with the setting.
     async fn check_piece(&self, mut piece: query::Piece) -> Result<Option<PieceAnswer>, Failure> {
         let router = &self.gateway.router;
+
+        // Unlike `self.query`, this keeps the shard's error apart, so that `NeedsLookup` can be
+        // matched.
         let answer = router.counted_query(piece.clone(), self.deadline, work::add_query);
         let answer = answer.await?;
         let is_first = matches!(answer, Err(CommandError::NeedsLookup));

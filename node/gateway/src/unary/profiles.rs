@@ -68,7 +68,10 @@ impl Call {
             let query = query::Users {
                 users,
                 now: now(),
+                // The leader then relies on its Raft lease, and does not confirm that it still
+                // leads.
                 is_brief: true,
+                // Users who block the caller show no status.
                 reader: Some(self.user.clone()),
             };
             self.gateway
@@ -103,6 +106,7 @@ impl Call {
             self.admit_rename().await?;
         }
         // An uploaded avatar gets its reference first, so the profile never names a deleted file.
+        // `Uploaders::User` allows only the caller's own uploads.
         let picture = change.avatar_url.as_ref();
         let (intake, holder) = (&self.gateway.intake, Holder::User(self.user.clone()));
         intake
@@ -119,6 +123,7 @@ impl Call {
     }
 
     /// Charges for the name index of the caller's large groups, which a new name rewrites.
+    /// Fails if the user's debt for earlier work is too large, so it must run before any change.
     async fn admit_rename(&self) -> Result<(), Failure> {
         match self.known_large_groups().await?.len() {
             0 => Ok(()),

@@ -51,11 +51,14 @@ impl Call {
         };
 
         if let Some(destination) = destination {
+            // A new target costs up to five commands. This charges the user's budget of work first,
+            // and rejects a user who is too far in debt.
             work::prepay(PUSH_TARGET_PRICE)?;
             let command = SetPushTarget {
                 user,
                 device,
                 destination,
+                // The target acts after the call, so it records which token or key has set it.
                 credential: credential_of(&self.caller),
             };
             // The router also deletes all other targets of the tenant with this token. So a device

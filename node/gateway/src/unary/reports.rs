@@ -37,11 +37,14 @@ impl Call {
         let subject = Box::new(subject(&request, &self.user)?);
         let statement = Box::new(statement(request)?);
 
+        // The price is processor time, of which each user earns a fixed rate. A user with too much
+        // debt fails here, before the report uses a daily budget.
         work::prepay(REPORT_PRICE)?;
         let rules = self.gateway.limits.reports;
         if let Some(reports_per_day) = rules.budget(&self.caller) {
             let spend = SpendBudget {
                 user: self.user.clone(),
+                // A repetition of the last expense is free, so a retry counts once.
                 expense: Expense::Report(request_id.clone(), subject.clone()),
                 per_day: reports_per_day.into(),
             };
@@ -60,6 +63,7 @@ impl Call {
                 subject: subject.clone(),
                 reporter: Some(Box::new(reporter)),
                 statement: statement.clone(),
+                // `Shards::create_report` adds the profile of the reported user.
                 profile: None,
                 has_webhook: rules.has_webhook,
             };

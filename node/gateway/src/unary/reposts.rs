@@ -24,6 +24,7 @@ pub(super) fn original_of(message: &v1::Message) -> Option<&v1::Message> {
 }
 
 /// Whether a filled message is only the repost of a post that the caller cannot read.
+/// A *plain* repost has no content of its own, so it then has nothing to show.
 pub(super) fn is_empty_repost(message: &v1::Message) -> bool {
     message.content().and_then(plain_repost).is_some()
         && original_of(message).is_none_or(|original| original.content().is_none())
@@ -60,6 +61,7 @@ impl Call {
                     repost.original = Some(Box::new(original));
                 }
                 bytes += message.encoded_len();
+                // The first message always fits, so that paging advances.
                 if bytes > PAGE_BYTES_MAX as usize && fitting > 0 {
                     return Ok(fitting);
                 }
@@ -85,6 +87,8 @@ impl Call {
         let mut originals = BTreeMap::new();
         for (positions, messages) in answers.await? {
             let sources = positions.into_iter().map(|at| refs[at].clone());
+            // A shard answers each reference in order, with a placeholder for a missing or
+            // forbidden post. So both lists have the same length.
             originals.extend(sources.zip(messages));
         }
         Ok(originals)

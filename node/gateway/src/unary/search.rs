@@ -98,6 +98,7 @@ impl Gateway {
         terms: SearchTerms,
         deadline: Instant,
     ) -> Result<v1::SearchResponse, Failure> {
+        // The page size 0 means the default, so `merge` gets a limit of at least 1.
         let limit = page_entries(terms.request.page_size, HITS_DEFAULT).min(HITS_MAX) as usize;
         let ask = |scope| {
             let search = query::Search {
@@ -160,6 +161,7 @@ fn not_indexed(attribute: &str) -> Failure {
 }
 
 /// Merges the best hits of all shards.
+/// `end` becomes the highest of the ranks at which shards have stopped. `limit` must be at least 1.
 fn merge(answers: Vec<SearchAnswer>, limit: usize) -> v1::SearchResponse {
     let mut merged = v1::SearchResponse::default();
     let mut hits: Vec<(SearchRank, v1::SearchHit)> = Vec::new();

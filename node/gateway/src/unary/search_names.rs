@@ -73,7 +73,8 @@ impl Call {
         let mut matches = Vec::new();
         for (id, conversation) in resolved.conversations {
             if conversation.member_count == 0 {
-                // The caller has left it: the ids include former conversations.
+                // The caller has left it. The ids include former conversations, of which the shard
+                // returns only the id and the kind.
                 continue;
             }
             let other = profiles.remove(&id);
@@ -90,6 +91,8 @@ impl Call {
 }
 
 /// The position of a match in the order of all matches.
+/// The order is by lower-case name, and the id breaks ties. A direct conversation has the name of
+/// its other user.
 fn position(one: &v1::ConversationMatch) -> MatchPosition {
     let conversation = one.conversation.as_ref();
     let name = one.other.as_ref().map(|other| &other.name);

@@ -39,6 +39,8 @@ impl Call {
         let update = request.update.unwrap_or_default();
         let command = ChangeUserSettings {
             user: self.user.clone(),
+            // `None` leaves a field unchanged. For notifications and quiet hours, `Some(None)`
+            // removes the choice.
             change: UserSettingsChange {
                 can_message: consent(update.can_message)?,
                 can_add: consent(update.can_add)?,
@@ -60,6 +62,7 @@ impl Call {
         let rules = &self.gateway.limits.consent;
         let or = |chosen, default| who(chosen_who(chosen).unwrap_or(default));
         settings.set_can_message(or(settings.can_message(), rules.can_message));
+        // This default depends on the caller only in development mode, where it is `Everyone`.
         settings.set_can_add(or(settings.can_add(), rules.can_add(&self.caller)));
         settings.searchable = settings.searchable.or(Some(rules.searchable));
         settings

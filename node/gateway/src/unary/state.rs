@@ -112,6 +112,7 @@ impl Call {
                 return Err(Failure::new(Reason::SeqsRequired, message));
             }
             (false, 0) => self.hide_listed(conversation, request.seqs).await?,
+            // `false` keeps the conversation in the list.
             (true, through) => self.hide_history(conversation, Seq(through), false).await?,
             (false, _) => {
                 let message = "the request has both seqs and through_seq; set one of them";
@@ -216,6 +217,7 @@ fn check_not_posts(conversation: &ConversationId) -> Result<(), Failure> {
 
 fn draft(draft: v1::Draft) -> Result<Draft, Failure> {
     let text = text("draft_bytes_max", draft.text)?;
+    // Responses return this number, and JSON clients read it exactly only up to this limit.
     if draft.reply_to_seq > NUMBER_MAX {
         let message = "reply_to_seq of the draft is no position of a message";
         return Err(Failure::new(Reason::InvalidRequest, message));

@@ -62,6 +62,7 @@ impl Call {
             let message = format!("invalid rating {}; use 1 to {STARS_MAX}", request.rating);
             Failure::new(Reason::InvalidRequest, message)
         })?;
+        // The type of `Rating::comment` sets the maximum length. The string names it in the error.
         let comment = text("comment_bytes_max", request.comment)?;
         let change = SupportChange::Rate(Rating { stars, comment });
         let support = self.change_support(request.conversation_id, change).await?;
@@ -76,6 +77,7 @@ impl Call {
             let message = format!("unknown support state {}", request.state);
             return Err(Failure::new(Reason::InvalidRequest, message));
         }
+        // A shard answers the request as it is.
         self.read(request).await
     }
 }

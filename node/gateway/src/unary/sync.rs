@@ -41,6 +41,7 @@ struct InboxSubscription {
     user: UserId,
     caller: Caller,
     waiter: Arc<InboxWaiter>,
+    /// A waiting call counts toward the same limit of the node as a stream.
     _permit: SessionPermit,
 }
 
@@ -105,8 +106,8 @@ impl Drop for InboxSubscription {
 impl Call {
     pub(super) async fn sync(self, request: v1::SyncRequest) -> Result<v1::SyncResponse, Failure> {
         let (streams, user) = (self.gateway.streams.clone(), self.user.clone());
-        // The caller of a long poll cannot tell a node that is cut off from a quiet inbox. So the
-        // call fails when this node is cut off, and the client can try another one.
+        // The caller of a long poll sees no news if this node is cut off from the user's shard. So
+        // the call then fails, and the client can try another node.
         let is_long_poll = request.wait_ms > 0;
         tokio::select! {
             biased;
@@ -130,6 +131,7 @@ impl Call {
         // Only the first read is measured: the wait is no latency.
         self.gateway.metrics.call_took(SYNC_METHOD, began.elapsed());
         let is_stale = is_stale(&request, &page.history_generation);
+        // A stale client must learn the new generation at once, even from an empty page.
         if page.inbox_cursor > request.inbox_cursor || request.wait_ms == 0 || is_stale {
             return Ok(page);
         }

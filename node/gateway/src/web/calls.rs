@@ -4,6 +4,7 @@
 //! This file converts the request to protobuf, runs it through the same dispatcher as gRPC, and
 //! converts the response back. The *guard* is the layer in front of the port, which authenticates
 //! and limits each request. A *meter* charges estimated processor time to the user's rate limit.
+//! The *budget* limits the bytes that a caller's requests and responses hold in memory.
 
 use std::time::Duration;
 
@@ -84,6 +85,7 @@ async fn run_call(web: &Web, encoding: Encoding, request: Request) -> Result<Byt
         Failure::new(Reason::NotSupported, message)
     })?;
     let compression = parts.headers.get(header::CONTENT_ENCODING);
+    // There is an inflater exactly if the header names gzip.
     if inflater.is_none() && compression.is_some_and(|compression| compression != "identity") {
         let message = "this compression is not supported; use gzip or identity";
         return Err(Failure::new(Reason::NotSupported, message).into());

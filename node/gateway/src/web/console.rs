@@ -69,7 +69,8 @@ pub struct ConsoleServices {
 impl ConsoleServices {
     /// Returns the services of a gateway.
     pub fn new(gateway: Arc<Gateway>) -> Self {
-        // The console checks origins itself.
+        // The console checks origins itself. So this list is empty, and `false` also excludes pages
+        // of this machine.
         let web = Web::new(gateway.clone(), Origins::new(&[], false));
         Self { gateway, web }
     }
@@ -140,6 +141,8 @@ impl ConsoleServices {
         let deadline = Instant::now() + self.gateway.limits.op_timeout;
         let user = agent.map(UserId::copied).transpose()?;
         let actor = user.as_ref().map(|user| Actor { caller, user });
+
+        // A file that the actor may not read has no record here, so it looks like a missing one.
         let records = self.gateway.downloadable(actor, &ids, deadline).await?;
         let record = records.into_iter().flatten().next();
         let info = record.as_ref().and_then(FileRecord::readable);

@@ -64,6 +64,7 @@ pub(crate) fn frame_from_json(kind: &MessageDescriptor, frame: &[u8]) -> Result<
         let known = from_json(kind, frame, UnknownNames::Ignore)?;
         // The lenient conversion has just accepted these bytes as JSON.
         let mut frame: serde_json::Value = serde_json::from_slice(frame).unwrap_or_default();
+        // Only a `send` frame has this path. Any other frame passes with its known fields.
         let content = frame
             .pointer_mut("/send/content")
             .map(serde_json::Value::take);

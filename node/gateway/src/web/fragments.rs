@@ -47,6 +47,7 @@ impl FragmentCounter {
                 return fragments;
             };
             bytes = rest;
+            // The index is in range, because `parse_header` accepts any `HEADER_BYTES_MAX` bytes.
             self.header[self.header_bytes] = *next;
             self.header_bytes += 1;
             if let Some((is_final, length)) = parse_header(&self.header[..self.header_bytes]) {
@@ -80,6 +81,8 @@ fn parse_header(header: &[u8]) -> Option<(bool, u64)> {
 
 /// Charges each fragment as a frame, and pauses the socket while the user is in debt.
 pub(super) struct FragmentLimit {
+    // `None` if the caller has no limit, such as the application backend. The counter still runs,
+    // for `is_between_messages`.
     pacer: Option<Pacer>,
     counter: FragmentCounter,
     pause: Option<Pin<Box<Sleep>>>,

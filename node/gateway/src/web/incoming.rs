@@ -18,7 +18,8 @@ use parking_lot::Mutex;
 
 use crate::web::frames;
 
-/// Size from which the queue takes no further frame, in bytes.
+/// Size from which the queue takes no further frame, in bytes. `push` does not check it: the caller
+/// waits for `poll_space` first. So the queue can exceed it by one frame of any allowed size.
 const QUEUE_BYTES_MAX: usize = 4 << 10;
 
 #[derive(Default)]

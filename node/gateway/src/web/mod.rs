@@ -4,7 +4,8 @@
 //! [`stream`] opens a WebSocket, [`socket`] reads and writes its messages, and [`relay`] forwards them.
 //!
 //! Owner of no state. Invariant: a page of an origin that is not allowed gets no stream, and no
-//! response that it can read.
+//! response that it can read. CORS alone cannot ensure that, because it covers neither WebSockets
+//! nor DNS rebinding. So [`stream`] and [`calls`] also check the origin themselves.
 
 mod calls;
 pub mod console;
@@ -80,6 +81,7 @@ impl Web {
         Self {
             origins: Arc::new(origins),
             admission: gateway.admission(),
+            // `None`: this port does not serve the admin API.
             dispatcher: Dispatcher::new(gateway, None),
         }
     }
@@ -121,6 +123,7 @@ pub async fn serve(
         .route(&connect, get(stream::connect))
         .route("/{service}/{call}", post(calls::answer))
         .route("/carillon.js", get(async || ([JAVASCRIPT], CLIENT)))
+        // CORS applies only to the routes above, not to the demo page and the health routes.
         .layer(cors)
         .with_state(web)
         .merge(page)

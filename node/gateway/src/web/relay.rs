@@ -54,7 +54,8 @@ const JSON_VALUES_PER_FRAME: usize = 32;
 const CLOSE_LIMIT: Duration = Duration::from_secs(2);
 /// The first private close code. The gRPC code is added to it.
 const CLOSE_CODE_BASE: u16 = 4_000;
-/// Maximum size of the reason in a close frame, in bytes.
+/// Maximum size of the reason in a close frame, in bytes. RFC 6455 allows 125 bytes in a control
+/// frame, and the code takes 2.
 const CLOSE_REASON_BYTES_MAX: usize = 123;
 
 /// A WebSocket that carries `ServerFrame`s in the client's encoding.
@@ -111,12 +112,13 @@ pub(super) struct Relay<S> {
     outgoing: Bytes,
     incoming: IncomingFrames,
     read_waker: Arc<ReadWaker>,
+    /// `None` if the caller has no limit of frames, such as an API key, or is not authenticated.
     pacer: Option<Pacer>,
     /// A message that waits until its user is out of debt.
     paused: Option<(Pin<Box<Sleep>>, Message)>,
     /// The pongs and errors that were queued since the socket was last flushed.
     unsent_replies: u8,
-    /// The stream has got its first frame.
+    /// The stream has got its first frame, the hello that names the user and the device.
     has_begun: bool,
 }
 

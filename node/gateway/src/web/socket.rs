@@ -46,7 +46,8 @@ pub(super) struct Socket<S> {
 }
 
 impl<S: Io> Socket<S> {
-    /// Wraps an upgraded connection. The pacer is charged for fragments.
+    /// Wraps an upgraded connection. A message may arrive in many frames, its *fragments*. They are
+    /// charged to the pacer, which limits the client's rate.
     pub fn new(socket: S, pacer: Option<Pacer>, message_bytes_max: usize) -> Self {
         let limit = FragmentLimit::new(pacer);
         Self {
@@ -93,6 +94,7 @@ impl<S: Io> Socket<S> {
             self.needs_flush = true;
         }
         if self.needs_flush {
+            // The buffer is empty but still allocated. Replacing it frees that memory.
             self.unsent = BytesMut::new();
             ready!(Pin::new(&mut self.io).poll_flush(cx))?;
             self.needs_flush = false;
@@ -124,6 +126,7 @@ impl<S: Io> Socket<S> {
     }
 
     /// Sends the queued messages and the close frame, and waits for the client's answer.
+    /// It has no time limit, so the caller must set one.
     pub async fn close(mut self, frame: CloseFrame) {
         self.queue_close(frame);
         if poll_fn(|cx| self.poll_flush(cx)).await.is_err() {

@@ -121,6 +121,7 @@ pub(super) fn open(
     let opening = Box::pin(async move {
         // This fails if the client has disconnected.
         let upgraded = upgraded.await.ok()?;
+        // This only finds whose rate limit applies. The guard below rejects an invalid credential.
         let caller = guard::caller(&web.admission.security, &call);
         // The user's rate limit for frames. The socket charges fragments to it, and the relay
         // messages.

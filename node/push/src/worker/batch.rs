@@ -11,6 +11,10 @@
 //!
 //! Owner of the state: a task for each batch, and one for its sends. Invariants: nothing is sent
 //! before the shard has accepted its attempt; no send waits for the provider of another one.
+//!
+//! A *target* is a device's push address. An *upstream* is a part of a provider with its own
+//! connections and limits, such as APNs for one app. A *clear* is a send that removes an earlier
+//! notification from the device.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -324,6 +328,7 @@ fn take_accepted(
     for (outgoing, permit) in item.decision.outgoing.into_iter().zip(item.permits) {
         let entry = decisions::entry(step, &outgoing.device);
         if answers.next() == Some(true) {
+            // When the share is dropped, it returns the reserved sends that were not counted here.
             item.share.sends += 1;
             accepted.push(AcceptedSend {
                 outgoing,
@@ -341,6 +346,8 @@ fn take_accepted(
 
 /// The wait of a notification that cannot be sent within `wait_min`.
 fn postponement(pending: &Pending, wait_min: Duration) -> Duration {
+    // The wait grows with the age, because each postponement is a write. The random jitter spreads
+    // the notifications of one outage.
     let age = super::between(pending.changed_at(), clock::now());
     pace::postponement(age, wait_min, rand::random())
 }

@@ -3,6 +3,9 @@
 //! A *job* is a record in a shard that is due at some time. It is either a pending notification, or work that
 //! creates them, such as going through the members of a large group. A claimed job is not found again while
 //! it runs.
+//!
+//! A *target* is a device that gets a notification, and costs one *send*. A job reserves its sends
+//! from the node's budget when it is claimed, and its [`Share`] settles them when it ends.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -86,6 +86,8 @@ impl Notifications {
             );
         }
         let answers = join_all(calls).await;
+
+        // Each answer has the order of its `devices`, with `None` for a device that is not active.
         let mut active = vec![Active::new(); all.len()];
         for (devices, frames) in by_node.into_values().zip(answers) {
             for ((position, device), frame_at) in devices.into_iter().zip(frames) {
@@ -125,7 +127,8 @@ impl Notifications {
             .collect()
     }
 
-    /// Asks the shards of large groups for their parts of the badges.
+    /// Asks the shards of large groups for their parts of the badges. Each query gets an answer,
+    /// also after the deadline, because [`Badges::counts`] pairs them by position.
     pub(super) async fn complete_badges(&self, badges: &mut Badges) {
         let (router, deadline) = (&self.context.router, Instant::now() + DETAIL_TIMEOUT);
         for queries in badges.queries.chunks(SUMMARIES_MAX) {
@@ -149,7 +152,8 @@ pub(super) struct Badges {
 }
 
 impl Badges {
-    /// Reads what the users' shard knows, so it may block. With a bad block, no user has a badge.
+    /// Reads what the users' shard knows, so it may block. If a block of the store is damaged, no
+    /// user has a badge.
     pub fn read(replica: &dyn LocalReplica, users: &[&UserId]) -> Self {
         let all = unless_bad_block(|| replica.unread_rows_of_all(users)).unwrap_or_default();
         let (mut rows, mut queries) = (BTreeMap::new(), Vec::new());

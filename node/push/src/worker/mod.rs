@@ -159,7 +159,7 @@ impl Notifications {
 
     /// How long the oldest due job has waited for this node.
     pub fn lag(&self) -> Duration {
-        // A new leader does not know the times of its jobs yet.
+        // A new leader reports the time 0 until it has read the times of its jobs. That is no lag.
         let known = self.next_times().into_iter().filter(|at| at.0 > 0);
         let oldest = known.min();
         oldest.map_or(Duration::ZERO, |at| between(at, clock::now()))
@@ -193,6 +193,8 @@ impl Notifications {
         self.budget.lock().refill(Instant::now());
         let shards = self.led_shards();
         for priority in Priority::NOTIFICATIONS {
+            // Claimed jobs use up the room, and are no longer due. `now` stays fixed, so jobs that
+            // become due later cannot prolong the round.
             while let Some(room) = self.room(priority)
                 && let Some(replica) = longest_due(&shards, priority, now)
             {
@@ -233,6 +235,7 @@ impl Notifications {
 
     /// Runs a job that is no pending notification. It goes through all pages of members, so that
     /// the other nodes need not wait for this node's sends.
+    /// `_share` is the job's part of the node's limits, which it holds until it returns.
     async fn run_job(self: Arc<Self>, replica: Arc<dyn LocalReplica>, (claim, _share): Running) {
         let (mut previous, mut subpages, mut _page_permit) = (None, VecDeque::new(), None);
         while replica.is_active() && replica.reader().slots().contains(claim.job.slot) {
@@ -295,6 +298,8 @@ impl Notifications {
     async fn execute(&self, plan: &JobPlan) -> Result<(), Failure> {
         let router = &self.context.router;
         if let Some(notify) = &plan.notify {
+            // The members' shards are on all nodes, and each node has its own rate of sends. So the
+            // pace grows with the number of nodes.
             let nodes = self.context.cluster.meta().map.nodes.len();
             let parts = notify.users.chunks(MEMBERS_PER_COMMAND_MAX).map(|users| {
                 let mut at = Instant::now();

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The time whose sends a node can save up. It covers late rounds, and allows no burst that clients
-/// would notice.
+/// The time whose sends a node can save up. The worker starts jobs in rounds, 20 ms apart. This
+/// covers late rounds, and allows no burst that clients would notice.
 const BURST: Duration = Duration::from_millis(80);
 /// The cost of a job that sends nothing, in sends. So a backlog for a dead provider is paced, too.
 const IDLE_JOB_SENDS: f64 = 0.25;
@@ -99,6 +99,7 @@ impl PagePace {
     /// Returns when some members may be told, in a cluster of this many nodes. Groups take turns,
     /// since each reserves only a part of its members at a time.
     pub fn reserve(&mut self, members: usize, nodes: usize, now: Instant) -> Instant {
+        // The members are in all shards, so all nodes send their notifications.
         let members_per_s = self.sends_per_s * nodes as f64 * MEMBERS_PER_SEND;
         let needed_s = members as f64 / members_per_s.max(MEMBERS_PER_S_MIN);
         let at = self.free_at.max(now);
@@ -109,6 +110,7 @@ impl PagePace {
 
 /// How long a notification waits if it cannot be attempted. Each postponement is a write, so the
 /// wait grows with the notification's `age`. `jitter`, from 0 to 1, spreads those of one outage.
+/// A quarter of the age keeps an outage of an hour below 50 writes for each notification.
 pub fn postponement(age: Duration, wait_min: Duration, jitter: f64) -> Duration {
     let wait = (age / 4).clamp(POSTPONEMENT_MIN, POSTPONEMENT_MAX);
     wait.max(wait_min).mul_f64(1.0 + jitter / 2.0)

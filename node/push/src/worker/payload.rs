@@ -31,6 +31,7 @@ pub fn content(
             v1::Notification {
                 kind: Kind::Custom.into(),
                 notification_id: id.as_str().to_owned(),
+                // The contract has no field for a title, so this one carries it.
                 conversation_name: custom.title.as_str().to_owned(),
                 text: custom.text.as_str().to_owned(),
                 data: custom.data.as_str().to_owned(),
@@ -51,6 +52,8 @@ pub fn content(
 }
 
 /// Adds what depends on the recipient, whose state was read `at` a time.
+/// `badge` is `None` if a shard has not answered, because the count could then be too low. In the
+/// user's quiet hours, the notification is still built, and has `quiet` set.
 pub fn addressed(
     content: v1::Notification,
     user: &UserId,

@@ -3,8 +3,8 @@
 //! A shard stores each attempt to send a notification before the send, and repeats it unless a
 //! result follows. So a lost result causes at most a duplicate notification.
 //!
-//! Owner of the state: [`Reports`], for one round interval. A result that cannot be stored is
-//! dropped, and the shard repeats its attempt.
+//! Owner of the state: [`Reports`], for one [`ROUND_INTERVAL`], the pause in which the worker
+//! gathers work. A result that cannot be stored is dropped, and the shard repeats its attempt.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,12 +44,15 @@ impl Notifications {
             let queue = std::mem::take(&mut *self.reports.queue.lock());
             let mut by_shard: BTreeMap<ShardId, Vec<PushReport>> = BTreeMap::new();
             for report in queue {
+                // The map may be older than a split. The shard then skips the users that it no
+                // longer has, and their new shard repeats the attempts.
                 let shard = self.context.router.shard_of(report.user.slot());
                 by_shard.entry(shard).or_default().push(report);
             }
             for reports in by_shard.into_values() {
                 let mut reports = reports.into_iter().peekable();
                 while let Some(slot) = reports.peek().map(|first| first.user.slot()) {
+                    // A shard applies nothing else during a command, so each must be small.
                     let part = reports.by_ref().take(BATCH_JOBS_MAX).collect();
                     tokio::spawn(self.clone().complete(slot, part));
                 }

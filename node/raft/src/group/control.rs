@@ -170,6 +170,8 @@ impl Group {
     ) -> Result<(), TransferError> {
         let inner = &self.inner;
         let shard = inner.shard;
+        // A second transfer waits for the result of the first, and then checks the leader again.
+        // That wait does not count against `timeout`.
         let one_at_a_time = inner.transferring.lock().await;
         let deadline = Instant::now() + timeout;
         let target = self.transfer_target(to, deadline).await?;
@@ -317,6 +319,7 @@ impl Group {
     /// # Errors
     /// If the group has stopped.
     pub async fn campaign(&self) -> Result<(), GroupError> {
+        // `false` skips the pre-vote. Unlike in `force_election`, the voters still respect a lease.
         let elected = self.inner.raft.trigger().elect(false).await;
         elected.map_err(|fatal| stopped(self.inner.shard, &fatal))
     }
@@ -390,6 +393,7 @@ impl Group {
         // An empty change makes openraft take the remaining step out of the joint configuration.
         let nothing = ChangeMembers::AddVoterIds(Default::default());
         let raft = &self.inner.raft;
+        // `true` is `retain`, which keeps the former voters as learners.
         let ended = raft.change_membership_if(nothing, true, [only_from]).await;
         self.membership_result(ended.map(|_| ()))
     }

@@ -57,6 +57,8 @@ pub(super) fn spawn_watcher(
 
                 // A new leader begins its term with a blank entry. Once it has applied an entry of
                 // its own, it has also applied all that earlier leaders have committed.
+                // `own` is the term and the node of this replica's vote, which may be for another
+                // node. openraft's node ids are replica ids here.
                 let own = &server.vote.leader_id;
                 let applied_own = applied
                     .borrow_and_update()

@@ -38,7 +38,8 @@ pub struct Retention {
     /// Beyond both limits, a leader keeps the entries that its live followers lack, up to this
     /// number of bytes. Otherwise each slow snapshot would need another one.
     pub catch_up_bytes: u64,
-    /// The purge keeps all entries after this index, regardless of the limits.
+    /// The purge keeps all entries after this index, regardless of the limits. The node keeps the
+    /// entries that the log archive still needs this way. `u64::MAX` keeps none.
     pub after: u64,
 }
 
@@ -172,7 +173,8 @@ impl Group {
         }
     }
 
-    /// Runs one flush that starts after this call, and returns the durable position.
+    /// Runs one flush that starts after this call, and returns the durable position. The caller
+    /// holds `flushing`. `begun` and `ended` count the flushes of the machine.
     async fn flush(&self) -> Result<Option<LogId>, GroupError> {
         let inner = &self.inner;
         let mut flushed = inner.progress.flushed.subscribe();
@@ -229,6 +231,9 @@ impl Group {
         if !possible {
             return Err(InstallError::Contradiction { shard });
         }
+
+        // A snapshot that contradicts this replica's committed entries must not replace them.
+        // `diverges` also marks the group as stopped.
         if self.diverges(&vote, record.last.into_iter()) {
             let reason = "its leader lacks committed entries";
             return Err(self.stopped_error(reason).into());

@@ -43,6 +43,7 @@ async fn run(me: RaftReplica, raft: Raft, heartbeat: Duration, election_timeout_
             )
         };
 
+        // The next point of the grid: after now, and at most one interval away.
         let next_round = || grid::round_down(Instant::now() + heartbeat, heartbeat);
 
         // `None`: the ticks must run. A leader needs none, because this task sends its heartbeats.
@@ -59,6 +60,8 @@ async fn run(me: RaftReplica, raft: Raft, heartbeat: Duration, election_timeout_
             let Some(election) = earliest_election(&raft, election_timeout_min).await else {
                 return;
             };
+            // Rounding down wakes the task early, never late. If the leader has renewed the vote by
+            // then, the next pass parks the ticks again.
             Some(grid::round_down(election, heartbeat)).filter(|until| *until > Instant::now())
         };
 

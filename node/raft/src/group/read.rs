@@ -1,5 +1,5 @@
 //! Linearizable reads with ReadIndex, and cheaper reads with the leader's lease for callers that
-//! can detect missing data.
+//! can detect missing data, or accept slightly old data.
 //!
 //! The *lease* is the time after a majority's answer in which those replicas vote for no other
 //! leader.
@@ -72,6 +72,7 @@ impl Reads {
         }
     }
 
+    /// Fails the waiting reads, and all later ones, with [`ReadError::Stopped`].
     pub(super) fn reject_all(&self) {
         let readers = {
             let mut waiting = self.waiting.lock();
@@ -180,6 +181,7 @@ async fn round(
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
             return Err(match redirect(me, &forward) {
                 Some(leader) => ReadError::NotLeader { leader },
+                // This replica is still the leader, but its lease has expired.
                 None => ReadError::NotReady,
             });
         }

@@ -111,6 +111,7 @@ impl Group {
         let next = metrics.last_log_index.map_or(0, |index| index + 1);
         let purged = metrics.purged.map(|log_id| log_id.index);
         let matched = metrics.replication.iter().flatten();
+        // Leave out the leader itself, and ids that the current configuration lacks.
         let followers = matched.filter_map(|(id, matched)| {
             let follower = known(*id).filter(|_| *id != self.inner.me.replica.0)?;
             let matched = matched.as_ref().map(|log_id| log_id.index);
@@ -122,6 +123,7 @@ impl Group {
                 member: follower,
                 matched,
                 lag_entries: next.saturating_sub(matched.map_or(0, |index| index + 1)),
+                // A member at exactly `purged` needs only later entries, which the log still has.
                 may_need_snapshot: matched.is_none_or(|index| Some(index) < purged),
                 answered_ago: answered.map(|instant| instant.elapsed()),
             })

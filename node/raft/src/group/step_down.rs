@@ -46,6 +46,8 @@ pub(super) fn spawn(
             // Shares the wake-up of a heartbeat.
             let check_at = grid::round_down(tokio::time::Instant::now() + lease, heartbeat);
             tokio::time::sleep_until(check_at).await;
+            // A check also counts as good if the others could elect no leader, as in a group of two
+            // voters. Stepping down would not help then.
             let Some(successor) = successor_without_lease(me, &raft, &links, lease) else {
                 checks = checks.saturating_sub(1);
                 continue;

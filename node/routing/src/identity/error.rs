@@ -100,7 +100,9 @@ pub enum IdentityError {
 }
 
 impl IdentityError {
-    /// Whether the node has lost data that the cluster relies on.
+    /// Whether the node has lost data that the cluster relies on. The next start then rebuilds the
+    /// node automatically. Despite its name, `Damaged` does not count: an operator must replace
+    /// that node. Nor does `Revoked`, whose data may be the only copy of some messages.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::LostDisk { .. } | Self::Rollback { .. } => true,

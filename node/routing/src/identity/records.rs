@@ -51,11 +51,14 @@ pub fn data_node(store: &Store) -> Result<Option<NodeId>, IdentityError> {
 /// The id under which the node with this configured id runs: a new one if it has rebuilt its data.
 pub fn successor(store: &Store, configured: NodeId) -> Result<NodeId, IdentityError> {
     let replaced = text(store, CONFIGURED_NODE_RECORD, "configured_node")?;
+    // The stored id counts only if it replaces exactly this configured id. So a directory of
+    // another node is not taken for a rebuilt one.
     let node = data_node(store)?.filter(|_| replaced == Some(configured.to_string()));
     Ok(node.unwrap_or(configured))
 }
 
 /// Stores the identity of a data directory that replaces one of the node with this configured id.
+/// The new node id is not among these records. [`successor`] reads it from those of the join.
 pub(crate) fn store_replacement(
     store: &Store,
     identity: &str,

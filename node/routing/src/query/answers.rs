@@ -1,7 +1,8 @@
 //! The answers that need a type of their own.
 //!
 //! A shard's leader encodes them for the node that has sent the query. They hold only data. The
-//! encoding follows the order of the fields, and must not change after a release.
+//! encoding follows the order of the fields, and must not change after a release. A field
+//! with `#[codec(default)]` takes only a flag while it has its default value.
 //!
 //! A *seq* numbers the entries of a conversation's timeline, and a *revision* its edits and
 //! reactions. A *watcher* has the conversation on their screen. A *topic* is what a node subscribes
@@ -48,6 +49,7 @@ pub struct WatcherView {
     /// The indexes of the messages that the user may not see, or has hidden, in order.
     pub hidden: Vec<u32>,
     /// If requested, for each message: a bit for each of its reactions that the user has.
+    /// A message has at most 20 different reactions, so they fit into 32 bits.
     pub own_reactions: Vec<u32>,
 }
 

@@ -83,7 +83,10 @@ pub struct TopicRequest {
     pub live_user_count: u32,
 }
 
-/// The node that the record of a device names. Whether the device is online there is not in the state.
+/// What a node has last read about a device of a user whose presence it watches.
+///
+/// A device goes online or offline without a write, so the log does not show such a change. The
+/// node sends this when it resumes its subscriptions, and the leader checks whether it is outdated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct DeviceLocation {
     /// The node to which the device was last connected.
@@ -153,7 +156,8 @@ pub struct NameSearch {
     pub user: Option<UserId>,
     /// A user finds only the profiles and groups of their tenant.
     pub tenancy: Tenancy,
-    /// The user id that the text is. Only `NamedUsers` returns that user.
+    /// The text as a user id, if it is one. The search in the index leaves that user out, because
+    /// the gateway reads it separately with the query `NamedUsers`.
     pub exact: Option<UserId>,
     /// The asking node's clock.
     pub now: TimestampMs,

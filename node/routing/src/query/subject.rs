@@ -24,11 +24,13 @@ pub trait Subject: Sync {
     }
 
     /// The user, if the field is the id of one.
+    /// The shard applies that user's buffered deliveries before it answers, so the query sees them.
     fn user(&self) -> Option<&UserId> {
         None
     }
 
     /// The oldest cluster version that knows the kind of the conversation that the field names.
+    /// While the cluster's version is lower, the router rejects the query: `UPGRADE_NOT_FINALIZED`.
     fn required_version(&self) -> ClusterVersion {
         ClusterVersion::MIN
     }
@@ -64,6 +66,7 @@ of_one_slot! {
     slot: Slot => *slot,
     id: MediaId => id.slot(),
     holder: Holder => holder.slot(),
+    // The use of a file is stored with its holder, the owner of the referring records.
     used: (MediaId, Holder) => used.1.slot(),
     message: MessageRef => message.0.slot(),
     topic: Topic => topic.slot(),

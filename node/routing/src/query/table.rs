@@ -8,6 +8,10 @@
 //! `ClientRead`, and may name the key of its pages and the gateway's method. Each `since` block has
 //! the queries that a cluster version adds. One table keeps the tag, the types and the version of a
 //! query from getting out of step.
+//!
+//! In such a row, `after KEY` makes the read a list whose page token holds a `KEY`, and whose tag
+//! is also the token's number. `for METHOD` lets the gateway forward the call without code of its
+//! own. Nodes of two releases exchange the tags, so a released tag must never change.
 
 /// Defines all queries. Its first token is `$`. A macro cannot write `$` for a macro that it
 /// defines, so these use the token as `$d`.

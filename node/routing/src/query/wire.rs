@@ -53,6 +53,8 @@ impl Query {
     /// # Errors
     /// When the query is damaged, has an invalid id, or is of a kind that this release lacks.
     pub fn decode(encoded: &Bytes) -> Result<Self, DecodeError> {
+        // Ids from outside the state must follow all rules of their type. Stored ones are checked
+        // less strictly.
         Reader::shared("query", encoded).checking_ids().read_all()
     }
 }
@@ -159,7 +161,7 @@ pub struct QueryWork {
     pub answer_bytes: usize,
 }
 
-/// Decodes the answer to a query, and passes its work to `count`.
+/// Decodes the answer to a query, and passes its work to `count`, which charges the user for it.
 ///
 /// # Errors
 /// [`OperationError::Internal`] when the query was malformed, or the answer is damaged or of another

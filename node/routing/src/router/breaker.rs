@@ -29,7 +29,7 @@ use crate::router::send_limit::{SendLimit, SendPriority, SendStart};
 /// Maximum time without an answer while operations wait. An election takes about twice
 /// `raft.election_timeout_max`, which is at most 2 s.
 pub const UNANSWERED_MAX: Duration = Duration::from_secs(5);
-/// Maximum number of operations that wait for a shard that has not answered for longer.
+/// Maximum number of operations that wait while the breaker is open. Their first answer closes it.
 pub const TRIAL_OPERATIONS_MAX: usize = 16;
 /// Maximum size of the client operations in one lane, in bytes.
 pub const LANE_BYTES_MAX: usize = 64 << 20;
@@ -73,6 +73,7 @@ pub(super) struct Breaker {
 }
 
 impl Breaker {
+    /// With a `send_latency_target` of zero, all sends are admitted.
     pub fn new(send_latency_target: Duration) -> Self {
         let now = Instant::now();
         Self {
@@ -118,7 +119,8 @@ impl Breaker {
         })
     }
 
-    /// Admits a client's send, or returns the limit that rejects it.
+    /// Admits a client's send, or returns the limit that rejects it. The gateway asks before the
+    /// send costs anything. This reserves no place: the send counts only from `begin_send` on.
     pub fn admit_send(&mut self, priority: SendPriority, now: Instant) -> Result<(), usize> {
         let in_flight = self.usage.sends.load(Ordering::Relaxed);
         self.send_limit.admit(in_flight, priority, now)

@@ -9,6 +9,10 @@
 //! ordered queue of operations for one shard. It stops when its `route`, the known leader, is
 //! `None`. It chooses no new one while `awaited_handovers` is above 0. Invariant: the operations of
 //! a slot reach the leaders in the order of their submission.
+//!
+//! An operation is *in flight* once it is sent, and *settled* once the leader has answered. A
+//! settled one is completed, or has *failed* and must be sent again. `flow` lets a lane do its next
+//! work, and `finish` passes results to the callers after the lane's lock is released.
 
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
@@ -86,6 +90,7 @@ impl Router {
                     // The merged shard never applies commands again. It either executed the
                     // operations in flight before the merge, then the absorbing shard has their
                     // numbers and skips them, or it will never execute them.
+                    // So the lane need not wait for their answers, and marks them as failed.
                     retract(&mut state);
                 }
                 self.flow(&lane, &mut state, &mut completed);
@@ -115,6 +120,7 @@ impl Router {
         if state.handover_targets.is_empty() || state.unsettled > 0 || state.awaited_handovers > 0 {
             return;
         }
+        // Failed operations must follow their slots, too, so they join the waiting ones first.
         state.requeue_failed();
 
         // Sort the operations: each stays, follows its slot, or returns to its caller.
@@ -147,6 +153,8 @@ impl Router {
         // The moved operations are older than those that wait in the new lane, so they go in front.
         for to in std::mem::take(&mut state.handover_targets) {
             let target = self.lane(to);
+            // The lock of the old lane is still held. Code that locks two lanes always locks the
+            // one that hands over first.
             let mut target_state = target.state.lock();
             for operation in moved.remove(&to).unwrap_or_default().into_iter().rev() {
                 target_state.waiting.push_front(operation);

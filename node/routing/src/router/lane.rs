@@ -10,6 +10,9 @@
 //! 3. Meanwhile 4 arrives. The lane drops its route, and sends nothing until 3 has settled or is
 //! retracted. Then it sends 2, 3 and 4 to the next leader, in this order.
 //!
+//! Resending is safe because the router *numbers* commands, and a slot skips numbers up to the
+//! last one that it has applied. For the same reason, commands must keep their order.
+//!
 //! Owner of the state: the lane's mutex. Invariant: an operation is in exactly one of these states:
 //! waiting, in flight, failed, completed.
 
@@ -179,6 +182,7 @@ pub(super) struct LaneState {
     /// The lane chooses no new route before this time.
     pub(super) retry_at: Option<Instant>,
     /// Lanes that get operations from this one once nothing is in flight.
+    /// That happens when a split or a merge moves slots; the wait keeps their operations in order.
     pub(super) handover_targets: Vec<ShardId>,
     /// Number of lanes that still have to hand over operations to this one. Until then it sends
     /// none.
@@ -265,8 +269,8 @@ impl LaneState {
         // A hint to the same route contains no new information.
         let hint = hint.filter(|hint| Some(*hint) != self.sent_to);
         match self.sent_to {
-            // A node that was only asked whether it leads has not denied it, and may still be
-            // the hint.
+            // The epoch `ANY` says that the node was only asked whether it leads. It has not denied
+            // that, and may still be the hint.
             Some(route) if route.epoch == LeaderEpoch::ANY => {
                 self.not_leader = self
                     .not_leader
@@ -311,6 +315,7 @@ pub(super) fn acquire_share(
         &operation.payload,
         Payload::Command(command) if command.starts_with(&[SendMessage::TAG])
     );
+    // The breaker measures the latency of sends only, against `send_latency_target`.
     if is_send {
         breaker.begin_send(&mut lane_share, now);
     }
@@ -360,6 +365,7 @@ pub(super) fn settle_one(
             }
             completed.push((operation.sink, Ok(response)));
         }
+        // Only a delivery has no deadline. It must not fail, so it is retried below.
         Err(AttemptError::Overloaded { limit, max }) if operation.deadline.is_some() => {
             let error = OperationError::Overloaded { limit, max };
             completed.push(operation.not_executed(shard, error));

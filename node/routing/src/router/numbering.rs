@@ -22,6 +22,8 @@ pub(super) struct Numbering {
     /// Bulk commands are steps of long background work, and other commands overtake them. With the
     /// same router id, the shard would then skip them as old.
     bulk_router: RouterId,
+    /// One counter for all slots and both router ids. A slot needs only ascending numbers, so gaps
+    /// do no harm.
     next: AtomicU64,
 }
 

@@ -83,16 +83,17 @@ impl Period {
 #[derive(Debug)]
 struct Limit {
     sends_max: f64,
-    /// Each rejection and each slow period postpones it.
+    /// When the limit ends. Each rejection and each slow period postpones it.
     ends_at: Instant,
-    /// The last answer to a send that has waited.
+    /// The last answer to a send that has waited. [`CALM_TIME`] after it the limit ends, even if
+    /// the lane still rejects sends.
     waited_at: Instant,
 }
 
 /// The adaptive limit of one lane.
 #[derive(Debug)]
 pub(super) struct SendLimit {
-    /// Zero: never a limit.
+    /// The latency that the lane allows at least. Zero: never a limit.
     latency_target: Duration,
     /// The lowest latency since the last two round trips that found no queue. One alone may have
     /// waited for an election.
@@ -159,7 +160,9 @@ impl SendLimit {
             self.period = Period::new(now);
             self.slow_periods = 0;
         }
-        // One batch of answers can empty a limited lane, while the queue of the shard remains.
+        // One batch of answers can empty a limited lane, while the queue of the shard remains. So
+        // the limit stands in for the queue. Otherwise such a send would count as unqueued, and
+        // its latency would raise the limit.
         let queue = self
             .limit
             .as_ref()

@@ -129,7 +129,7 @@ pub(crate) fn ordered_bytes(ordinal: i128) -> [u8; 16] {
 /// A declared attribute.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Attribute {
-    /// Its name, which has no zero byte.
+    /// Its name, which has no zero byte: the configuration allows only letters, digits and `_-.`.
     pub name: String,
     /// The type of its values.
     pub kind: AttributeType,

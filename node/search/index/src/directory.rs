@@ -1,5 +1,6 @@
 //! The files of an index. After the index was closed, they can no longer be changed.
 //!
+//! An index consists of immutable *segments*, and of one list that names the current ones.
 //! Threads that merge segments can outlive the writer that started them. At the end of a merge,
 //! such a thread would overwrite the list of segments and delete files of an index that was opened
 //! again in the meantime. Invariant: dropping [`CloseGuard`] waits for changes in progress and

@@ -41,7 +41,8 @@ impl DocRange {
     }
 }
 
-/// Iterates over the visible messages of several ranges, in order.
+/// Iterates over the visible messages of several ranges, in order. The ranges must not overlap,
+/// because the searches need their ends sorted like their starts.
 struct DocRanges {
     doc_ranges: Vec<DocRange>,
     /// The current range.
@@ -180,11 +181,11 @@ pub(crate) enum DocSelector {
     Conversations(Vec<(u64, u64)>),
     /// Single messages by the hash of their conversation. The seqs must be sorted.
     Messages(HashMap<u64, Vec<u64>>),
-    /// The messages of a conversation through a seq.
+    /// The messages of a conversation through a seq: its hash, and that seq.
     Through(u64, u64),
     /// All messages of a slot range.
     Slots(SlotRange),
-    /// The posts of a slot range.
+    /// The posts of a slot range: the messages that users publish to their followers.
     Posts(SlotRange),
 }
 

@@ -40,7 +40,9 @@ pub(crate) struct Fields {
     conversation_key: Field,
     seq: Field,
     sent: Field,
-    /// The keys of the values of declared attributes.
+    /// The keys of the values of declared attributes: those to which the [`Definition`] gives a
+    /// type. Each key begins with the attribute's name, so all attributes share this field. The key
+    /// of a text only shows that the message has the attribute; its words are tags.
     values: Field,
 }
 

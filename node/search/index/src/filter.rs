@@ -50,7 +50,7 @@ pub enum Comparison {
 }
 
 impl Filter {
-    /// Returns the number of parts, and their nesting depth.
+    /// Returns the number of parts, and their nesting depth. The parser limits both.
     pub(crate) fn size(&self) -> (usize, usize) {
         let inner: &[Filter] = match self {
             Self::AllOf(inner) | Self::AnyOf(inner) | Self::NoneOf(inner) => inner,
@@ -62,7 +62,8 @@ impl Filter {
         })
     }
 
-    /// Returns the number of characters that are split into words.
+    /// Returns the number of characters that are split into words. The parser adds them to the
+    /// length of the typed query, so a filter cannot bypass that limit.
     pub(crate) fn characters(&self) -> usize {
         match self {
             Self::AllOf(inner) | Self::AnyOf(inner) | Self::NoneOf(inner) => {
@@ -96,7 +97,8 @@ pub(crate) fn only(key: Vec<u8>) -> Range<Vec<u8>> {
 
 impl Comparison {
     /// Returns the condition for an attribute. `period` returns the keys of a value that stands for
-    /// many, such as a day.
+    /// many, such as a day. Only times in typed text have periods. For all other values it returns
+    /// `None`, and the value stands for its own key.
     pub(crate) fn condition(
         &self,
         attribute: &Attribute,

@@ -3,6 +3,8 @@
 //! The index stores no texts, so the caller reads the message of each hit. This module splits that
 //! text into words as the index does, and finds the query's words in it again. Two words are
 //! *forms* of each other if they have the same stem, such as `invoice` and `invoices`.
+//!
+//! A word's `start` and `end` are byte offsets in the text, and its `position` counts words.
 
 use std::ops::Range;
 
@@ -27,6 +29,7 @@ pub struct Snippet {
 const BEFORE_PART: usize = 4;
 
 /// Maximum number of words at one position: `tag` and `#tag`.
+/// Despite the name, this has no relation to forms with the same stem.
 const FORMS_MAX: usize = 2;
 
 /// A match, and the condition that it fulfils.
@@ -86,6 +89,7 @@ impl Query {
             for at in 0..words.len() {
                 let has_stem = |stem: &String| stems[at].contains(stem);
                 let is_form = forms.is_some_and(|forms| forms.stems.iter().any(has_stem));
+                // Only a search for a single word has forms, so such a match ends with this word.
                 let form_end = is_form.then_some(words[at].end);
                 if let Some(end) = form_end.or_else(|| matches_at(&words, at, phrase, is_prefix)) {
                     let range = words[at].start..end;
@@ -165,11 +169,12 @@ fn passage(text: &str, matches: &[Match], characters_max: usize) -> Range<usize>
         }
         let length = text[start..].char_indices().nth(characters_max);
         let end = length.map_or(text.len(), |(length, _)| start + length);
+        // The matches are sorted by their start, and the passage is rated from this one on.
         let inside = matches[number..].iter();
         let inside = inside.take_while(|found| found.range.start < end);
         let (mut conditions, mut count) = (0_u64, 0);
         for found in inside.filter(|found| found.range.end <= end) {
-            // One bit for each condition. A query has at most 64 words.
+            // One bit for each condition. A query has at most `QUERY_WORDS_MAX`, 64, words.
             conditions |= 1 << (found.condition % 64);
             count += 1;
         }

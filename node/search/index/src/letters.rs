@@ -6,6 +6,9 @@
 //!
 //! Messages and queries both pass through this, so `É`, `é` and `e` find each other, and `ß` finds
 //! `ss`. The code that splits words decides by the [`LetterKind`] where a word ends.
+//!
+//! Stored indexes contain these letters. So a change of any result needs a new `FORMAT` of the
+//! index, which makes nodes rebuild it. Otherwise queries would miss older messages.
 
 use std::sync::LazyLock;
 
@@ -38,8 +41,8 @@ pub(crate) struct Letters {
 /// never type them in full.
 const LETTERS_MAX: usize = 4;
 
-/// Characters below this one have a precomputed table. It covers all alphabets except Chinese and
-/// Korean.
+/// Characters below this one have a precomputed table. It covers the common alphabets and kana, and
+/// ends before Chinese characters and Korean syllables. The value affects only speed and memory.
 const TABLE_END: u32 = 0x3100;
 
 static LETTERS: LazyLock<Vec<Letters>> = LazyLock::new(|| {

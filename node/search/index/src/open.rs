@@ -36,8 +36,9 @@ pub struct Options {
 }
 
 impl Options {
-    /// The smallest useful value.
+    /// The smallest value that Tantivy accepts.
     pub const MEMORY_BYTES_MIN: usize = 15_000_000;
+    /// Tantivy rejects values near 4 GiB.
     const MEMORY_BYTES_MAX: usize = 4_000_000_000;
 }
 
@@ -165,6 +166,7 @@ fn busy(error: TantivyError) -> SearchError {
 fn check(index: &tantivy::Index, has_crashed: bool) -> Result<(), SearchError> {
     let metas = index.load_metas()?;
     // Each commit has a payload that begins with the format's number. A new index has no commit.
+    // `watermark` parses the payload, and returns `None` for another format.
     let payload = metas.payload.as_deref();
     if payload.is_some_and(|payload| watermark(payload).is_none()) {
         let older = "another version wrote it".to_owned();

@@ -319,6 +319,7 @@ fn words(text: &str) -> Option<Condition> {
     let words = typed_words(text);
     // The dictionary's words in scripts without spaces. They only raise the relevance.
     let whole = whole_words(text, &words);
+    // Without forms, only this exact word matches. `word_forms` adds them.
     let forms = None;
     (!words.is_empty()).then_some(Condition::Words(Phrase {
         words,
@@ -382,6 +383,8 @@ fn paired(tokens: Vec<Token<'_>>) -> Vec<Token<'_>> {
             _ => paired.push(token),
         }
     }
+
+    // These were never closed. Removing the last one first keeps the other positions valid.
     for at in opened.into_iter().rev() {
         paired.remove(at);
     }
@@ -456,6 +459,7 @@ impl Parser<'_> {
 }
 
 /// Whether the tokens begin with a condition that a keyword can join.
+/// It skips only one `NOT`, so a chain of them cannot deepen the recursion of `part`.
 fn is_condition(tokens: &[Token<'_>]) -> bool {
     let tokens = match tokens {
         [Token::Keyword("NOT", _), rest @ ..] => rest,

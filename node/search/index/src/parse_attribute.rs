@@ -18,6 +18,7 @@ const OPERATORS: [&str; 5] = [">=", "<=", ">", "<", "="];
 const FOREIGN: [char; 8] = ['=', '<', '>', '!', '~', '[', '{', '('];
 
 /// Reads a condition at the start of the text. Returns it with its length in bytes.
+/// `period` turns a date such as `today` into its range of milliseconds since 1970.
 pub(crate) fn attribute_condition(
     text: &str,
     attributes: &Attributes,

@@ -58,14 +58,16 @@ pub(crate) struct Planner<'a> {
     pub until: Option<Instant>,
     /// False once the time limit has cut off the words of a prefix.
     pub is_complete: Cell<bool>,
-    /// See [`ValuesQuery::is_cut_off`].
+    /// Like `is_complete`, for the parts that reach the time limit while the query runs. See
+    /// [`ValuesQuery::is_cut_off`].
     pub is_cut_off: Arc<AtomicBool>,
 }
 
 type PlanResult = tantivy::Result<Box<dyn Query>>;
 
 impl Planner<'_> {
-    /// Returns a query for the messages of the scope that match.
+    /// Returns a query for the messages of the scope that match. It still matches hidden messages:
+    /// the caller must check each hit against `exclusions`.
     pub fn plan_in_scope(&self, condition: &Condition) -> PlanResult {
         let mut clauses = vec![(Occur::Must, self.plan(condition)?)];
         if let Some(selector) = &self.scope.selector {
@@ -179,6 +181,8 @@ impl Planner<'_> {
         let mut any = vec![self.word(word)];
         any.push(Box::new(ConstScoreQuery::new(stems, FORM_SCORE)));
         if self.is_scored {
+            // A union adds the scores of its matching parts. So the word is in it twice: with the
+            // score of the index, and with this bonus.
             any.push(Box::new(ConstScoreQuery::new(self.word(word), EXACT_SCORE)));
         }
         Box::new(BooleanQuery::union(any))

@@ -10,6 +10,9 @@
 //! *attribute* is a named value of a message. If the configuration *declares* its type, the index
 //! has each value as a *key*: bytes with the order of the values. The *forms* of a word have its
 //! stem, as `invoices` for `invoice`.
+//!
+//! *Filter* has two meanings. A typed one, such as `from:ann`, is part of the text. The `FILTER_`
+//! limits are for a [`Filter`](crate::filter::Filter): a tree that a program sends beside the text.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -4,6 +4,9 @@
 //! applies before hits are counted or ranked, so that totals reveal no other messages. A *selector*
 //! cheaply picks conversations or slots, which are ranges in the index. [`Exclusions`] then tests
 //! each match. A *seq* is the position of a message in its conversation.
+//!
+//! Conversations are compared only by a 64-bit hash of their id. Its seed is random in each
+//! process, so a client cannot choose an id that collides with another user's conversation.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -106,6 +109,7 @@ impl Scope {
 
     /// The messages of these conversations, and of their threads. In each conversation, only
     /// messages after the given seq are visible; 0 makes all visible.
+    /// That seq does not limit a conversation's threads: use [`Self::checked_by`] for them.
     pub fn conversations<'a>(conversations: impl IntoIterator<Item = (&'a str, u64)>) -> Self {
         let hashed = conversations.into_iter();
         let hashed = hashed.map(|(id, visible_after)| (hash(id.as_bytes()), visible_after));

@@ -226,7 +226,7 @@ struct Search<'a> {
     visited: u64,
     total: u64,
     /// For each conversation, by its hash: the number of hits, a segment with the conversation, and
-    /// its number there.
+    /// its number there. A number differs among segments, and the hash saves reading each id.
     counts: Option<HashMap<u64, (u64, usize, u32)>>,
     is_complete: bool,
 }
@@ -254,6 +254,8 @@ impl Search<'_> {
         };
         // Places are valid only in this segment. So collect its hits separately, with the cursor as
         // a place, and then add them to the page by their values.
+        // The cursor's value may be missing in this segment. It then gets a place between those of
+        // its neighbours, which no hit has.
         let place_of = |value| values.place_of_value(attribute, value);
         let by_place = self.top.converted(place_of)?;
         let by_value = std::mem::replace(&mut self.top, by_place);
@@ -332,6 +334,8 @@ impl Search<'_> {
         is_timed_out
     }
 
+    /// Builds the page. `segments` must have the order of the visits, because `counts` has indexes
+    /// into it.
     fn end(
         self,
         limit: usize,

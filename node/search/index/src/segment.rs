@@ -10,6 +10,8 @@
 //! *slot*, the hash value that selects its shard, and then its id. Callers name conversations by a
 //! 64-bit [`hash`], which is valid only in this process. Collisions are so unlikely that no code
 //! compares the ids.
+//!
+//! The index settings in `fields` make Tantivy sort by that key. Opening a segment checks that.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};

@@ -17,6 +17,7 @@ use crate::words::{WORD_BYTES_MAX, Word, Words};
 
 /// The date of the stemmers' rules: the minor version of `frostem`. It is in the name of each
 /// language's [`Part`](crate::Part), so a change indexes old messages again.
+/// Change it by hand with each such update of `frostem`. Otherwise old stems may miss new queries.
 const RULES: u32 = 20_261_223;
 
 /// A language whose word forms the index knows.

@@ -92,7 +92,8 @@ impl Top {
     }
 
     /// Returns an empty collector for the same page, whose ranks have another kind of value.
-    /// `convert` translates the value of `after`, and must keep the order.
+    /// `convert` translates the value of `after`, and must keep the order. A search uses this to
+    /// rank one segment by the positions of its attribute values, which are cheaper to read.
     pub fn converted<E>(&self, convert: impl FnOnce(i128) -> Result<i128, E>) -> Result<Self, E> {
         let mut after = self.after.clone();
         if let Some(after) = &mut after {
@@ -102,7 +103,7 @@ impl Top {
     }
 
     /// Adds a hit if it is one of the first. Reads its conversation only if the other values are
-    /// not sufficient to decide.
+    /// not sufficient to decide. `numbers` are the first three fields of its [`Rank`].
     pub fn push<E>(
         &mut self,
         numbers: (i128, i64, u64),

@@ -1,8 +1,9 @@
 //! Reads the values of declared attributes: selects messages by them, and sorts hits.
 //!
-//! A segment has one sorted dictionary with the keys of all values, and for each message the numbers
-//! of its keys. A condition tests the messages of the scope. So its cost does not depend on the
-//! values of other conversations.
+//! A *segment* is a part of the Tantivy index, and the *scope* is the messages that a search may
+//! read. A segment has one sorted dictionary with the keys of all values, and for each message the
+//! numbers of its keys. A condition tests the messages of the scope. So its cost does not depend on
+//! the values of other conversations.
 //!
 //! A *declared attribute* is a named value of messages whose type the configuration gives. Its
 //! *key* is bytes that sort by name and then by value. A key's *number* is its position in the
@@ -61,12 +62,13 @@ impl Values {
     }
 
     /// Returns the place of any value. It is even if the value is between those of the segment.
+    /// `value` is an *ordinal*: an integer with the order of a number or a time.
     pub fn place_of_value(&self, attribute: &Attribute, value: i128) -> tantivy::Result<i128> {
         let (number, is_there) = locate(&self.column, &attribute.key_of_ordinal(value))?;
         Ok(2 * i128::from(number) + i128::from(is_there))
     }
 
-    /// The inverse of [`Values::place_of`].
+    /// The inverse of [`Values::place_of`]: the ordinal at an odd place.
     pub fn value_at(&self, place: i128) -> tantivy::Result<i128> {
         let mut key = Vec::new();
         self.column.ord_to_bytes((place / 2) as u64, &mut key)?;

@@ -7,6 +7,9 @@
 //! In these scripts, the index has each character as a word. [`WordSegmenter::join`] gets the words
 //! of a text in order, and collects them until they reach the dictionary's next boundary. Messages
 //! and queries both use it, so their whole words are the same terms.
+//!
+//! Whole words are stored in the index. So a change of these rules needs a new `FORMAT` in
+//! `writer.rs`, which rebuilds the index.
 
 use std::sync::LazyLock;
 
@@ -73,6 +76,8 @@ impl<'a> WordSegmenter<'a> {
         if self.whole.text.len() + next.text.len() <= WORD_BYTES_MAX {
             self.whole.text.push_str(&next.text);
         }
+
+        // A whole word has the position of its last character.
         self.whole.position = next.position;
         self.characters > 1 && next.end >= self.end
     }

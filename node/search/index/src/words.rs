@@ -17,6 +17,7 @@ use std::str::CharIndices;
 use crate::letters::{LetterKind, Letters};
 
 /// Maximum length of a word in bytes, in the index and in queries. The rest is cut off.
+/// That keeps long tokens out of the index; words with the same beginning then match each other.
 pub const WORD_BYTES_MAX: usize = 48;
 /// Length in bytes from which a `#tag` of several words is cut off.
 const TAG_BYTES_MAX: usize = 192;
@@ -199,6 +200,7 @@ impl<'a> Words<'a> {
             }
             let (start, character) = self.characters.next()?;
             let end = start + character.len_utf8();
+            // A shortcut for the most common characters. It must agree with `Letters::of`.
             if character.is_ascii() {
                 let part = if character.is_ascii_alphanumeric() {
                     LetterKind::Word
@@ -212,6 +214,7 @@ impl<'a> Words<'a> {
                 .iter()
                 .map(|(letter, part)| (letter, part, start, end));
             self.rest.extend(found);
+            // `rest` was empty above, so this reverses only the letters of this character.
             self.rest.reverse();
             if self.rest.is_empty() && self.word.end == start && !self.word.text.is_empty() {
                 // An accent after its letter. The word's range includes it, so a highlight does not

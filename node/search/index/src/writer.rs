@@ -4,6 +4,9 @@
 //! message, and its words stay in the files until a merge rewrites the segment. The erasure of a
 //! user must not wait for that, so it *compacts*. A *watermark* is bytes in which the caller
 //! records how far it has indexed. A commit stores it atomically with the messages.
+//!
+//! A message is identified by its *seq*, its position in its conversation, and by the 64-bit hash
+//! of the conversation's id. The hash has a random seed, so no client can choose ids that collide.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,7 +34,7 @@ const MERGED_MESSAGES_MAX: usize = 2_000_000;
 const REMOVED_MAX: f32 = 0.3;
 /// Interval between two checks whether earlier merges have released their files.
 const MERGE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Maximum number of these checks.
+/// Maximum number of these checks: about 5 minutes of waiting, after which the compaction fails.
 const MERGE_CHECKS_MAX: usize = 3_000;
 /// Length of a segment's id, with which the names of its files begin.
 const SEGMENT_ID_CHARACTERS: usize = 32;

@@ -43,7 +43,8 @@ impl Indexer {
         self.reindex_failure = None;
         let mut done = BTreeSet::new();
         let result = self.reindex_slots(readers, &mut done, runtime);
-        // Keep the progress also after an error.
+        // Keep the progress also after an error. The documents go to the writer first, so that no
+        // commit has a finished slot without them.
         self.write_documents()?;
         if !done.is_empty() {
             self.watermark.coverage.finish(|slot| done.contains(&slot));
@@ -98,6 +99,7 @@ impl Indexer {
                 |slot: &&Slot| snapshot.applied().is_some() && snapshot.slots().contains(**slot);
             let mut next = Some(first).filter(is_inside);
             while let Some(slot) = next {
+                // Even a slot without documents changes `coverage`, which needs a commit.
                 self.is_dirty = true;
                 if !self.reindex_slot(snapshot.reader(), *slot, until, runtime)? {
                     return Ok(true);
@@ -208,6 +210,7 @@ impl Indexer {
         self.index_ranges_where(ranges, &is_affected, runtime)?;
         for (seq, record) in page.messages {
             if is_affected(&record) {
+                // Only new messages may be deferred to the indexer's backlog.
                 self.index_entry(conversation, seq, &record, Deferral::Never)?;
             }
         }

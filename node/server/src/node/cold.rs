@@ -35,9 +35,11 @@ impl Node {
             replicas: self.replicas().clone(),
             router: self.services.router.clone(),
             store: self.store.clone(),
+            // A message must stay in the state until its webhook event is sent.
             webhooks_enabled: self.services.batch_context().webhooks.entries,
         };
         task::spawn(Offloader::new(cold.clone(), context).run());
+        // Probes the store, and takes repaired segments off the list of lost ones.
         task::spawn(watch_cold_tier(cold.clone(), self.services.router.clone()));
         task::spawn(self.clone().scrub_segments(cold.clone()));
         let (router, meta) = (self.services.router.clone(), self.cluster().watch_meta());
@@ -72,6 +74,7 @@ impl Node {
         let mut ticks = interval_at(Instant::now() + interval, interval);
         loop {
             ticks.tick().await;
+            // This comes first: it confirms that the state and the time below are current.
             let is_leader = self.meta_group_if_leader().await.is_some();
             // Only segments older than this time may be deleted. `None` while none may: for
             // example, a copy of the cluster or the data of a lost node may still need them.

@@ -79,7 +79,8 @@ impl NodeControl for Node {
                 let Some(replica) = self.replicas().get(shard) else {
                     return Ok(None);
                 };
-                // Its log is never empty where its state is not: a purge leaves the last position.
+                // `None` omits the applied position of the state. The meta group's log is never
+                // empty where its state is not: a purge leaves the last position.
                 let end = carillon_raft::log_end(self.log.group(GroupId(shard.0)), None).await?;
                 return Ok(Some((replica.group().me().replica, end)));
             }
@@ -157,7 +158,7 @@ impl NodeControl for Node {
 
     fn flush_and_purge<'a>(&'a self, replica: &'a Replica) -> BoxFuture<'a, anyhow::Result<u64>> {
         Box::pin(async move {
-            // Force a new flush, even if one has just run.
+            // Force a new flush. A recent one would be reused, and may lack the newest entries.
             self.flusher.expire();
             let position = replica.group().flush_and_purge(Retention::NONE).await?;
             Ok(position.map_or(0, |position| position.index))

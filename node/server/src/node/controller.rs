@@ -71,9 +71,10 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of a step. The step may still complete; the next check observes that.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a merge step. It is shorter because clients wait while a shard is prepared for a
-/// merge.
+/// merge. Only calls to the shards are merge steps; a `Step::Propose` always has [`STEP_TIMEOUT`].
 const MERGE_STEP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout of the checkpoint before a step of a merge.
+/// Timeout of the checkpoint before a merge command is proposed. It must be below [`STEP_TIMEOUT`],
+/// which covers both. Otherwise the step would end before it records the failed checkpoint.
 const MERGE_CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause of merges after such a checkpoint has failed.
 const MERGE_BACKOFF: Backoff = Backoff::from_millis(1_000, 60_000);
@@ -81,6 +82,7 @@ const MERGE_BACKOFF: Backoff = Backoff::from_millis(1_000, 60_000);
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 
 /// The last contact with each node, and the load of each shard, as observed by this leader.
+/// A new leader starts empty, so all waits, such as that for an unreachable node, begin again.
 #[derive(Debug, Default)]
 pub struct NodeLiveness {
     heard: HashMap<NodeId, Instant>,
@@ -184,6 +186,7 @@ impl Node {
                 continue;
             };
 
+            // This check reads the state below, so only a later change needs another one.
             changes.borrow_and_update();
             // The plan requires that this state is read before anything is observed. If a cancelled
             // move then has no learner in the observation, the learner was really removed.
@@ -383,6 +386,7 @@ impl Node {
                 }
                 let deadline = tokio::time::Instant::now() + STEP_TIMEOUT;
                 match self.services.router.meta(command, deadline).await {
+                    // The inner error is the meta group's rejection, the outer one a failed call.
                     Ok(Ok(())) => Ok(()),
                     Ok(Err(error)) => Err(error.to_string()),
                     Err(error) => Err(error.to_string()),

@@ -234,6 +234,7 @@ async fn open_checked(
     log_options.accepts_lost_end = accepts_data_loss;
     log_options.on_fatal = Arc::new(|error| die(&format!("Raft log: {error}")));
     let log = LogEngine::open(log_options).context("Raft log")?;
+    // The record lists this node's replicas. Its version shows whether the state fits the log.
     let record = local_replicas::read(&store)?;
     let watermarks = Watermarks::open(log.clone(), &store, record.version, accepts_data_loss)?;
     let watermarks = Arc::new(watermarks);
@@ -246,6 +247,8 @@ async fn open_checked(
     };
     config.node_id = node.0;
     let identity = Identity::open(store.clone(), config, dialer.clone())?;
+    // This fails if the node was removed, runs already, or has lost data. It passes if no peer
+    // answers, because the whole cluster may be starting.
     identity.check_with_peers(config, &watermarks).await?;
 
     Ok(NodeData {
@@ -265,6 +268,8 @@ async fn open_checked(
 /// the end, so the next start repeats an interrupted rebuild.
 async fn rebuild(config: &Config, dialer: &Dialer, damage: &Damage) -> anyhow::Result<()> {
     tracing::error!(%damage, "the data of this node is damaged; asking the cluster to rebuild it");
+    // This waits until all shards of the old node have a majority without it. Until then, the
+    // damaged data may be the last copy of something, so nothing here touches it.
     let admission = join_as_replacement(config, dialer, damage).await?;
 
     let data = &config.data_dir;
@@ -274,6 +279,7 @@ async fn rebuild(config: &Config, dialer: &Dialer, damage: &Damage) -> anyhow::R
     // derived from them.
     let derived = OWN_DIRECTORIES.iter().filter(|name| !KEPT.contains(name));
     empty_directories(derived.map(|name| data.join(name)))?;
+    // The new, empty store gets the new id. The next `open_checked` reads it from there.
     admission.store(&open_store(config)?, config.node())?;
     Ok(Damage::clear(data)?)
 }

@@ -94,6 +94,8 @@ impl Node {
         let mut statuses = self.calls.statuses().await;
         statuses.insert(self.config.node(), Some(self.status()));
         let mut newest: BTreeMap<u32, u64> = BTreeMap::new();
+        // A node that does not answer is skipped. The erasure calls that node, too, and fails if it
+        // stays unreachable.
         for status in statuses.into_values().flatten() {
             for replica in status.replicas {
                 let applied: Option<u64> =
@@ -168,6 +170,7 @@ impl Node {
         let steps = 1 + self.store.stats().table_bytes / STEP_BYTES;
         let slots = SLOTS.div_ceil(u16::try_from(steps).unwrap_or(SLOTS));
         for first in (0..SLOTS).step_by(slots.into()) {
+            // The last range may end beyond `SLOTS`, which the store takes as an open end.
             let store = self.store.clone();
             let is_done = task::run_blocking(move || store.rewrite(first, first + slots)).await??;
             ensure!(is_done, DISK_FULL);

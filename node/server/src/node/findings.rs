@@ -34,7 +34,8 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay after a failed write.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// A part of the scrub with its own schedule.
+/// A part of the scrub with its own schedule. The file stores the numbers. The *cold tier* is the
+/// object store with the segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
 pub(super) enum Pass {
     /// Checks the checksums of this node's log and state.

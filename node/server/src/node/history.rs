@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use crate::node::Node;
 
 /// Number of samples after which the shards begin a new period of their busiest ids. They keep two
-/// periods, so an id is gone 40 s after its last command.
+/// periods, and a step takes 10 s. So an id is gone at most 40 s after its last command.
 const SAMPLES_PER_PERIOD: u64 = 2;
 
 /// The last hour of this node.
@@ -98,7 +98,7 @@ impl Node {
         let (mut parts, now) = (Vec::new(), Instant::now());
         for replica in self.replicas().all() {
             let shard = replica.shard();
-            // 0 selects all shards.
+            // 0 selects all shards. The filter does not apply to `minutes`, which are by slot.
             if request.shard_id == 0 || request.shard_id == shard.0 {
                 parts.extend(replica.load_counter().lock().parts(shard, now));
             }

@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 use crate::node::Node;
 
-/// Maximum number of connections. All are anonymous, so a new one always evicts another.
+/// Maximum number of connections. All are anonymous, so at the limit a new one evicts another.
 const CONNECTIONS_MAX: usize = 256;
 /// Idle timeout. Longer than the intervals of probes and Prometheus.
 const IDLE_MAX: Duration = Duration::from_secs(120);

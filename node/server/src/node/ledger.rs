@@ -66,7 +66,7 @@ impl Node {
             }
             let next_step = || cluster.until(|now| step_of(now) != Some(ledger.step));
             // After a change of the leader, another node may end the step. Clients then write, and an
-            // erasure must not go on among them.
+            // erasure must not go on among them. `biased` checks that before the step continues.
             let done = tokio::select! {
                 biased;
                 () = next_step() => Ok(()),
@@ -90,7 +90,8 @@ impl Node {
         // A shard has no leader while it fetches the backup.
         let mut shards = meta.map.shards.iter();
         let is_fetched = shards.all(|shard| self.cluster().leader(shard.shard_id).is_some());
-        // A cluster that replaces another one rewrites no segment before its promotion.
+        // `Rewriting` also changes the *segments*, the files of the cold tier. A cluster that
+        // replaces another one runs no such background work before its promotion.
         let is_due = meta.awaits_ledger() || meta.runs_background_work();
         is_fetched && is_due && self.meta_group_if_leader().await.is_some()
     }

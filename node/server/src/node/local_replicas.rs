@@ -88,6 +88,7 @@ pub fn read(store: &Store) -> Result<ReplicaRecord, LocalError> {
 /// The replicas on this node's disk and their states.
 pub struct LocalReplicas {
     store: Store,
+    /// Saves the record's version in the Raft log, with the log's next batch.
     watermarks: Arc<Watermarks>,
     record: Mutex<ReplicaRecord>,
 }

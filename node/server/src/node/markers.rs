@@ -39,7 +39,8 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The `orphan_ttl` of a cluster that has only backups.
 const ORPHAN_TTL_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A store that gets markers.
+/// A store that gets markers. `Cold` has old messages, `Media` the users' files, and `Archive` the
+/// log archive, which a standby replays.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum MarkedStore {
     Cold,
@@ -169,7 +170,7 @@ impl Node {
 
     async fn run_marker_round(&self, stores: &[MarkedStore]) -> anyhow::Result<()> {
         // Wait until this node's state has the new marker, because the stores get the one in
-        // `meta`.
+        // `meta`. `update_ownership` returns false for an outdated change, which adds no marker.
         let before = self.cluster().meta().ownership.current_marker();
         if update_ownership(&self.services.router, OwnershipChange::AddMarker).await? {
             let mut changes = self.cluster().watch_meta();

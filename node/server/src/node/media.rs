@@ -29,6 +29,7 @@ impl Node {
             // `first` is the first slot that remains. A step stores the next one in the meta group,
             // and that change wakes this loop for the next step.
             if let Some(first) = meta.reference_rebuild.filter(|_| !meta.is_read_only()) {
+                // An election need not change the meta state, so a follower polls for leadership.
                 if self.meta_group_if_leader().await.is_none() {
                     sleep(REBUILD_RETRY_DELAY).await;
                     continue;

@@ -48,6 +48,7 @@ impl Node {
             return Err(MergeStepError::NotReady);
         }
 
+        // The flush covers the whole store of this node, and so the right shard's prepared state.
         let flusher = self.flusher.clone();
         let flushed = task::run_blocking(move || flusher.flush_now()).await;
         match flushed {
@@ -89,7 +90,8 @@ impl Node {
         }
         let right = meta.map.shard(merge.absorbed_shard_id);
         let slots = right.ok_or(MergeStepError::Superseded)?.slots;
-        // A learner may not have the state of the right shard.
+        // A learner is a replica that is being added, and does not vote yet. Its node may not have
+        // the state of the right shard.
         if !left.group().status().learners.is_empty() {
             return Err(MergeStepError::NotReady);
         }
@@ -105,6 +107,7 @@ impl Node {
     }
 
     /// Ends the replicas that were merged into their neighbours.
+    /// `delete_shard` calls [`Self::release_to_neighbour`] first, and then deletes only the log.
     pub(super) async fn end_merged_replicas(&self) -> anyhow::Result<()> {
         for replica in self.replicas().all() {
             if !replica.reader().is_merged() {
@@ -129,6 +132,7 @@ impl Node {
 
     /// Stops a replica whose state its neighbour has absorbed, and waits until the merge is
     /// durable.
+    /// The caller may then delete the replica's log.
     pub(super) async fn release_to_neighbour(&self, shard: ShardId) -> anyhow::Result<()> {
         if let Some(replica) = self.replicas().remove(shard) {
             replica.retire().await;

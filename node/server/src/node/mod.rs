@@ -14,7 +14,11 @@
 //! - **Records:** `history` keeps the metrics of the last hour, and `last_backup` the latest backup.
 //!   `ledger` uploads changes of accounts, and applies them after a restore.
 //! - **Tokens:** `token_keys` fetches the keys of identity providers.
-//! - **Stop:** `shutdown`.
+//! - **Object stores:** `cold` offloads old messages, and `media` deletes unused uploads. `markers`
+//!   detects a copy of the cluster that uses the same stores.
+//! - **Cleanup:** `erasure` removes an erased user's bytes from the files, and `joint_config` finishes
+//!   interrupted changes of voters.
+//! - **Stop:** `drain_clients` disconnects the clients of a drained node, and `shutdown` ends the node.
 //!
 //! The *meta group* is the Raft group with the list of nodes, the shard map and the cluster's
 //! settings. Each node has a replica of it, and needs that before it starts those of shards. A
@@ -261,6 +265,9 @@ impl GroupRegistry for Groups {
 
 /// Runs a node until `stop` resolves or an operator requests a restart.
 ///
+/// `policy` says whether the node rebuilds damaged data from other nodes, or runs on what remains.
+/// `known` is what the node's supervisor knows: that the cluster is new, that it exists, or nothing.
+///
 /// Boxed, so that the node is compiled in this crate, and not again in each caller.
 pub fn run(
     config: Config,
@@ -319,12 +326,14 @@ async fn run_until(
     // The node may run on old data, so the cluster must record a rewind. One from an earlier start
     // may still be pending.
     if policy == DamagePolicy::AcceptDataLoss && node.rewind.borrow().is_none() {
+        // The empty list names no lost nodes, so the meta group keeps its voters.
         node.begin_rewind(Vec::new()).await?;
     }
     // Compare the configured object stores with those that the cluster has recorded. The node only
     // reads them until that has a result.
     node.spawn_store_checks()?;
     if let Err(error) = node.start_meta().await {
+        // This ends the process. If the error is damaged data, the next start rebuilds it.
         data::die_of(&error);
     }
     node.spawn_cluster_tasks(&peers);
@@ -399,7 +408,7 @@ fn check_empty_data_dir(
     identity: &Identity,
 ) -> anyhow::Result<()> {
     if let (KnownCluster::Existing(cluster), None) = (known, identity.cluster_id()) {
-        // The operator recognizes the beginning of this text.
+        // The Kubernetes operator recognizes the beginning of this text.
         anyhow::bail!(
             "the data directory is empty, and no node of cluster {cluster} has offered to rebuild \
              it; mount its disk, or start the other nodes. If all have lost their data, restore a \

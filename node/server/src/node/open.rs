@@ -241,6 +241,7 @@ impl<'a> Base<'a> {
         let media = config.media.as_ref();
         let media = media.map(|media| Media::open(media, config.listen.http, metrics));
         let media = media.transpose().context("configuration section [media]")?;
+        // A file outlives its last use by this time, so a restore from the log archive finds it.
         let archive_retention = config.log_archive.as_ref().map(|archive| archive.retention);
         let files = Files::new(
             media.clone(),
@@ -365,6 +366,7 @@ impl<'a> Base<'a> {
         let observer = webhooks.map(|worker| worker as Arc<dyn ShardObserver>);
         let fanout = Fanout::new(
             config.raft.deferral_interval,
+            // For the lists of recipients. The conversation lists below get as much again.
             config.store.list_cache_bytes(),
             self.cluster.clone(),
             self.router.clone(),

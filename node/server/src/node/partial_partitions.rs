@@ -30,7 +30,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// network, the others notice it within this time of each other.
 const WIDER_REACH_MIN: Duration = Duration::from_secs(4);
 
-/// Since when other nodes have reached all nodes that this one reaches, and more.
+/// Since when other nodes have reached all nodes that this one reaches, and more. Each node counts
+/// itself as reached, so the sets of two nodes are comparable.
 #[derive(Debug, Default)]
 struct WiderReach(BTreeMap<NodeId, Instant>);
 

@@ -6,8 +6,8 @@
 //! leadership first goes to the old preferred leader, and continues from there.
 //!
 //! The controller spreads the *preferred leaders* over the nodes. The delay keeps a node that comes
-//! and goes from getting leaderships. It also counts from the start of the Raft term, so a
-//! leadership that has just come here does not return at once.
+//! and goes from getting leaderships. It also counts from the first check that finds the shard
+//! misplaced in this Raft term, so a leadership that has just come here does not return at once.
 //!
 //! Owner of the state: [`LeaderTimers`], which knows since when nodes are reachable and shards are
 //! led here.
@@ -44,7 +44,7 @@ struct MisplacedLeader {
 #[derive(Debug, Default)]
 struct LeaderTimers {
     up_since: HashMap<NodeId, Instant>,
-    /// For each shard: the term in which this node leads it, and since when.
+    /// For each shard: the term in which this node leads it, and since when it is misplaced.
     leader_since: HashMap<ShardId, (u64, Instant)>,
 }
 
@@ -150,6 +150,8 @@ impl Node {
     }
 
     /// The status of a node that would keep a leadership, and not transfer it again.
+    /// `None` if it does not answer, is stopping, has disk pressure, damaged data or a skewed
+    /// clock, or cannot reach a node that this one reaches.
     async fn status_if_keeping_leaders(&self, node: NodeId) -> Option<StatusResponse> {
         let status = self.status_if_able_to_lead(node).await;
         status.filter(|status| self.reaches_as_many(status))

@@ -8,6 +8,10 @@
 //! writing.
 //!
 //! Owner of the state: [`ProblemState`]. Other components, such as the log archive, keep their own errors.
+//!
+//! The *scrub* is a slow pass over a node's data that looks for damage. The thresholds below only
+//! decide when a problem is reported: lower ones warn earlier, but also of states that end without
+//! help.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -135,6 +139,7 @@ impl Node {
                     .get(&replica.shard())
                     .filter(|known| known.0 == applied);
                 let since = known.copied().unwrap_or((applied, Instant::now()));
+                // An idle leader has applied its whole log, and is not stalled.
                 (status.last_log > applied).then_some((replica.shard(), since))
             });
             let waiting = waiting.collect();
@@ -300,6 +305,7 @@ impl Node {
     /// hold a second copy, because the damaged one stays until the end.
     fn damaged_data(&self) -> Option<Problem> {
         let (node, damage) = (self.config.node_id, self.damage()?);
+        // The new copy is assumed to be as large as the store's present tables.
         let (when, action) = match self.missing_bytes_for_copy(self.store.stats().table_bytes) {
             0 => (
                 "as soon as other nodes have a majority and an intact replica of each of its shards".to_owned(),

@@ -24,10 +24,12 @@ use crate::node::Node;
 /// The name of the directories with the replaced data.
 pub(super) const REPLACED: &str = "replaced";
 /// The directories of a data directory whose content no other node can simply derive again.
+/// The caller empties the others, such as the search index, which are derived from these.
 pub(super) const KEPT: [&str; 2] = ["log", "state"];
 
 fn kept_directories(config: &Config) -> Vec<PathBuf> {
     let own = KEPT.iter().map(|name| config.data_dir.join(name));
+    // `warm_dir` is an optional second disk with the rarely read part of the state.
     let warm = config.store.warm_dir.iter().map(|warm| warm.join("state"));
     own.chain(warm).collect()
 }

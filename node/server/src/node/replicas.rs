@@ -45,8 +45,8 @@ use crate::node::data::die_of;
 use crate::node::local_replicas::{LocalReplica, LocalReplicaState};
 use crate::node::{Node, RETRY_INTERVAL};
 
-/// Maximum number of voters in the meta group. It has one for each node, and an odd number from
-/// three nodes on.
+/// Maximum number of voters in the meta group. Each node has a replica of it, but only some vote.
+/// From three nodes on their number is odd, because one more would survive no further failure.
 const META_VOTERS_MAX: usize = 5;
 /// A replica that is not the preferred leader initializes its group if there is no leader after
 /// this time.
@@ -93,8 +93,10 @@ impl Node {
         }
 
         let group = self.start_group(META_SHARD, me, Box::new(machine)).await?;
+        // The meta group has no `ShardMachine`, so it shares nothing with one, and awaits no end.
         self.start_replica(group.clone(), reader, Shared::default(), None);
         // Use the voters from the creation of the cluster, not those of the current configuration.
+        // `initialize` does nothing if the group is initialized already.
         let bootstrap_nodes = self.identity.bootstrap_nodes();
         if !bootstrap_nodes.is_empty() {
             group.initialize(&meta_voters(&bootstrap_nodes)).await?;
@@ -269,8 +271,8 @@ impl Node {
         loop {
             let meta = self.cluster().meta();
             if let Some(node) = self.identity.registered(&meta) {
-                // This command has no effect, or a necessary one. The answer proves that this node
-                // has applied the log.
+                // This command has no effect, or a necessary one. It passes through the log, so the
+                // epoch in its answer is current. This node then waits until it has that epoch.
                 let command = UpdateNode { node };
                 let deadline = tokio::time::Instant::now() + TRY_TIMEOUT;
                 if let Ok(Ok(MetaStateUpdated { epoch, .. })) =
@@ -560,8 +562,11 @@ impl Node {
         machine: Box<dyn Machine>,
     ) -> anyhow::Result<Group> {
         let options = carillon_raft::GroupOptions {
-            // Each node acts on its own copy of the meta state.
+            // Lazy followers learn of a commit late, which saves frames. Each node acts on its own
+            // copy of the meta state, so that group cannot afford the delay.
             has_lazy_followers: shard != META_SHARD,
+            // Followers learn at once of the commit of these entries, because other work waits for
+            // them.
             is_awaited: carillon_core::command::is_exclusive_batch,
             skipped: self.skipped_in(shard),
             ..self.config.raft.group_options()
@@ -649,6 +654,8 @@ fn awaiting_merge(
         let merge_id = merges.prepared_by?;
         Some((*shard, *slots, merge_id))
     });
+    // Merge ids grow, so a lower `absorbed` means that the left neighbour has not applied this
+    // merge.
     let retained = prepared.filter(|(shard, slots, merge_id)| {
         meta.map.shard(*shard).is_none()
             && stored.iter().any(|(left, (of_left, merges))| {
@@ -672,7 +679,8 @@ fn duties(
     // The replicas that this disk has or had.
     for (shard, local) in local {
         let named = meta.names_replica(*shard, local.replica_id);
-        // A map that is not newer than the replica cannot order its deletion.
+        // `since` is the epoch at which this node recorded the replica. A map that is not newer
+        // cannot order its deletion.
         let stays = named || epoch <= local.since;
         let recovery = meta.recoveries.get(shard);
         // The survivor is the replica from which an operator recovers a shard without a majority.

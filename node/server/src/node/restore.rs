@@ -28,7 +28,8 @@ use crate::node::replicas::bootstrap_voters;
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 impl Node {
-    /// Restores the state of a shard from the backup, if the replica needs it.
+    /// Restores the state of a shard from the backup, if the replica needs it. While the backup
+    /// cannot be fetched and the shard has no leader, this retries without limit.
     pub(super) async fn restore(
         &self,
         meta: &MetaState,
@@ -101,6 +102,8 @@ impl Node {
         let bytes: u64 = files.iter().map(|file| file.size_bytes).sum();
         // This record gives the state its first log position, and names the group's voters.
         let applied = AppliedRecord::beginning(&voters).encode();
+
+        // `clock` is after all message ids of the backup. The new shard has taken part in no merge.
         let install = move || {
             state.install(&files, &applied, clock, slots, MergeState::default())?;
             Ok::<_, StoreError>(state)

@@ -42,7 +42,8 @@ pub(super) fn read(store: &Store) -> anyhow::Result<Option<RecordRewind>> {
 }
 
 impl Node {
-    /// Stores a rewind. With `lost` nodes, this node then recovers the meta group without them.
+    /// Stores a rewind in place of a pending one. With `lost` nodes, `record_rewinds` then recovers
+    /// the meta group without them.
     pub(super) async fn begin_rewind(&self, lost: Vec<NodeId>) -> anyhow::Result<()> {
         let (node_id, at) = (self.config.node(), clock::now());
         self.store_rewind(Some(RecordRewind { node_id, lost, at }))
@@ -77,6 +78,8 @@ impl Node {
                 if let Err(error) = self.record_rewind(rewind).await {
                     die_of(&error.context("cannot recover the meta group"));
                 }
+                // `Ok` also stands for an attempt without an answer. The next pass sees whether the
+                // record is still there.
                 sleep(RETRY_INTERVAL).await;
             } else if rewinds.changed().await.is_err() {
                 return;

@@ -31,6 +31,7 @@ use crate::node::findings::{Pass, Progress};
 use crate::node::leader_transfers::has_working_replica;
 
 /// Number of bytes that are read between two pauses.
+/// The pauses keep a pass at `store.scrub_bytes_per_s`.
 const STEP_BYTES: u64 = 256 << 10;
 /// The first pass starts at a random time within this part of `store.scrub_interval`.
 const FIRST_PASS_WITHIN: f64 = 0.1;
@@ -69,6 +70,7 @@ fn may_rebuild(
     let mut own = shards.filter(|shard| meta.replica_for(*shard, me).is_some());
     !statuses.iter().any(goes_first)
         && own.all(has_source)
+        // This finds a shard that has no leader, or no current majority on the other nodes.
         && shard_that_needs(me, meta, statuses).is_none()
 }
 

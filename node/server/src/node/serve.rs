@@ -132,6 +132,7 @@ pub(super) async fn serve_clients(
 ) -> anyhow::Result<()> {
     let clients = &node.config.clients;
     // If operators have a port of their own, an overloaded node may close new client connections.
+    // Otherwise that would lock them out, too.
     let overload = node.config.listen.admin.map(|_| node.gateway.overload());
     let connections = node.client_connections.clone();
     if let Some(listener) = web {
@@ -171,6 +172,7 @@ async fn serve_pages(node: Arc<Node>, listener: TcpListener, connections: Arc<Co
         node.connection_metrics.of("web"),
     )
     .behind(TrustedProxies::of(&node.config.clients))
+    // This policy requests no client certificate, because browsers would prompt their users.
     .encrypted(node.security.tls(), ClientCertPolicy::Web)
     .with_short_queue(gateway.overload())
     .under(Some(gateway.overload()));
@@ -215,6 +217,8 @@ pub(super) async fn serve_console(node: Arc<Node>, listener: TcpListener) {
     .behind(TrustedProxies::of(&config.clients))
     .encrypted(security.tls(), ClientCertPolicy::Pages);
 
+    // Open consoles poll, so their reads share the statuses of other nodes for a second. Changes
+    // need current ones.
     let admin = AdminServices {
         changes: Arc::new(node.admin_service()),
         reads: Arc::new(node.admin_service().for_polling()),

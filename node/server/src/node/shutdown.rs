@@ -63,7 +63,8 @@ impl Node {
         let quarter = self.config.shutdown_timeout / 4;
         let _ = timeout(quarter, self.transfer_all_leaders()).await;
         let began = Instant::now();
-        // Waiting calls end automatically over the spread.
+        // `move_clients` asks only the streams to go. Waiting calls end automatically over the
+        // spread, so the sleep gives them that time.
         tokio::join!(self.gateway.move_clients(spread), sleep(spread));
 
         // While many clients were moved, this node may have won an election, or a lagging follower may
@@ -90,6 +91,8 @@ impl Node {
             );
         }
 
+        // `stop` rejects the waiting operations and all new ones. The Raft groups run until
+        // `shutdown`.
         let replicas = self.replicas().all();
         for replica in &replicas {
             replica.stop();
@@ -167,6 +170,7 @@ impl Node {
         // Each shard begins with another voter, so that the leaderships spread over the nodes.
         let targets_count = targets.len().max(1);
         targets.rotate_left(shard.0 as usize % targets_count);
+        // The sort is stable, so the rotation stays among equally fit nodes.
         targets.sort_by_key(|node| successors[node]);
         for target in targets {
             match group.transfer_leader(target, HANDOVER_TIMEOUT).await {

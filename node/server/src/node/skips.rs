@@ -29,6 +29,7 @@ use crate::node::data::die_of;
 
 const RECORD_KEY: &[u8] = b"skipped-entries";
 /// Maximum number of entries in the record. A replica needs one only until its next flush.
+/// Beyond the maximum, the oldest entries are dropped.
 const SKIPPED_MAX: usize = 256;
 /// Interval at which a node checks whether a replica has stopped.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -81,6 +82,8 @@ impl Node {
             let surplus = next.entries.len().saturating_sub(SKIPPED_MAX);
             next.entries.drain(..surplus);
             let stored = store.meta_put(RECORD_KEY, &next.encode_to_vec());
+            // Publish only a durable skip. A replica that has skipped an entry must skip it again
+            // when it replays its log after a crash.
             stored.map(|()| drop(skipped.send_replace(next)))
         })
         .await??;

@@ -81,11 +81,15 @@ impl Node {
         if meta.awaits_ledger() {
             return Some("waiting for the restore to apply the ledger".to_owned());
         }
+
+        // The replicas here wait until the node can read the answer.
         if let Some(error) = self.archive.claim_error() {
             return Some(format!(
                 "waiting to read whether a standby has taken over: {error}"
             ));
         }
+
+        // No replica may run before that confirmation.
         if !self.confirmed.load(Ordering::Acquire) {
             return Some("waiting for the meta group to confirm the shard map".to_owned());
         }
@@ -221,6 +225,8 @@ impl Node {
             .node_states
             .values()
             .filter(|state| **state != NodeState::Lost);
+
+        // Lost nodes do not count towards the majority, which they would make harder to reach.
         if 2 * self.cluster().nodes_up() > nodes.count() {
             return BTreeSet::new();
         }
@@ -286,6 +292,7 @@ impl Node {
             append_streams: links.append_streams,
             link_frames: links.frames,
             link_packets: links.packets,
+            // Segment files are created with their full size.
             raft_log_bytes: log.segments * self.config.log.segment_bytes,
             log_fsyncs: log.syncs,
             state_bytes: store.table_bytes,

@@ -89,6 +89,7 @@ impl Node {
     async fn watch_store(self: Arc<Self>, kind: StoreKind, own: Option<StoreAddress>) {
         let mut changes = self.cluster().watch_meta();
         // A wait fails only without a sender, and the cluster has it.
+        // Until the cluster exists, a missing record would look like a cluster without a store.
         let _ = changes.wait_for(|meta| meta.exists()).await;
         loop {
             let recorded = changes.borrow_and_update().stores.get(&kind).cloned();
@@ -163,6 +164,8 @@ impl Node {
             }
             has_result |= lacks_data.is_ok();
 
+            // Also true if the cluster has no such data. An error proves nothing, and records no
+            // store.
             let has_data = matches!(lacks_data, Ok(false));
             if has_data
                 && let Some(own) = own

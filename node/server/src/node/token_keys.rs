@@ -27,7 +27,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// The directory of the fetched keys, in the data directory.
 const DIRECTORY: &str = "token-keys";
-/// Maximum age of the metrics. A reload announces no change while another file is invalid.
+/// Maximum age of the metrics. Changes alone are not enough: a reload of the security files can
+/// replace keys, but announces no change while another file is invalid.
 const EXPORT_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 fn labels(issuer: &Issuer) -> [String; 1] {
@@ -201,6 +202,7 @@ impl KeyFetcher {
         let fetcher = self.clone();
         let client = task::run_blocking(move || client(&fetcher.remote)).await??;
         let url = self.jwks_url(&client, discovered).await?;
+        // A token with an unknown key is only pending, not invalid, if it is newer than this time.
         // The set may lack a key that was published during the request, so its start counts.
         let began_at_s = u64::try_from(clock::now().0 / 1_000).unwrap_or(0);
         let text = client.get(&url).await?;
@@ -245,6 +247,7 @@ impl KeyFetcher {
     fn load_cache(&self) -> anyhow::Result<()> {
         match fs::read(&self.cache) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            // `None`: the age of these keys is unknown, so any unknown key may be a newer one.
             text => _ = self.issuer.set_keys(&text?, None)?,
         }
         Ok(())

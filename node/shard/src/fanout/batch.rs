@@ -25,8 +25,8 @@ pub const BATCH_BYTES_TARGET: usize = 512 << 10;
 pub const BATCH_ITEMS_MAX: u32 = 8_192;
 
 /// Maximum number of items in a received batch. Its last entry may have many: one for each part of
-/// the recipients, and for each user who gets their own form of a concealed entry. A repeated batch
-/// also has the items of a lost buffer.
+/// the recipients, and for each user who gets their own form of a concealed entry. Such an entry
+/// names members whom some users may not see. A repeated batch also has the items of a lost buffer.
 const RECEIVED_ITEMS_MAX: u32 = 3 * BATCH_ITEMS_MAX;
 
 /// Size of all that precedes the items.
@@ -117,6 +117,8 @@ impl BatchWriter {
     }
 
     /// Adds the items of a finished batch.
+    /// It must come from [`Self::finish`], because its bytes are not checked. Its header is
+    /// dropped.
     pub fn add_batch(&mut self, mut batch: &[u8]) {
         self.reserve_header();
         self.buffer.put_slice(&batch[HEADER_BYTES..]);
@@ -167,7 +169,7 @@ impl BatchWriter {
 pub struct BatchItem {
     /// The encoded core command.
     pub command: Bytes,
-    /// The envelope and the encoded `v1.Message`.
+    /// An `Envelope`, with what only nodes need to know, and then the encoded `v1.Message`.
     pub message: Bytes,
     /// The users of any shard who have the message already.
     pub live: LiveRecipients,

@@ -8,6 +8,12 @@
 //! crash. This worker empties it, in *rounds* that send one batch to each shard of recipients. Shards led
 //! here notify it about new entries, and it reads the outbox once when this node becomes leader.
 //! Decisions are in [`state`], the encoding in [`batch`].
+//!
+//! A receiving shard may accept a delivery into its *delivery buffer*, which is only in memory. The
+//! worker keeps such a batch until it is applied, and repeats it if the buffer is lost.
+//!
+//! Lock order: `state`, then `routing`. A read that meets a damaged block of the store returns
+//! `None` through `unless_bad_block`, and the node reports that block as a problem.
 
 pub mod batch;
 pub mod state;
@@ -179,6 +185,8 @@ impl Fanout {
         }
         let generation = {
             let mut state = self.state.lock();
+
+            // A shard has ended once its neighbour has absorbed it, and delivers for it.
             if !is_leader || state.has_ended(shard) {
                 return state.stop_leading(shard);
             }
@@ -228,7 +236,8 @@ impl Fanout {
                 return;
             };
             let mut state = me.state.lock();
-            // The replica also had these slots during the whole read.
+            // A split may have moved slots away during the read. The state keeps only the
+            // conversations of those that remain.
             let slots = replica.reader().slots();
             state.finish_recovery(shard, generation, undelivered, slots);
             me.start_readers(state);
@@ -469,6 +478,7 @@ impl Source for Fanout {
         )
     }
 
+    /// Encodes a separate copy for each recipient who may not see the members that the entry names.
     fn encode_concealed(
         &self,
         shard: ShardId,
@@ -536,6 +546,7 @@ impl DeliverSink for Sink {
                     again.send(&fanout);
                 });
             }
+            // Unexpected: a batch has no deadline, and the router retries it through outages.
             Err(error) => {
                 tracing::error!(shard = self.to.0, %error, "delivery batch failed; will retry");
                 self.clone().send(&fanout);

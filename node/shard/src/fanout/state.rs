@@ -102,7 +102,7 @@ struct Conversation {
     head: Seq,
     /// The users who show all entries from this one through `head` as live messages.
     live: (Seq, LiveRecipients),
-    /// Valid until the next system message.
+    /// Valid until the next entry that is not [`is_for_all`], such as a system message.
     recipients: Option<Arc<Recipients>>,
     /// The time of the last dispatched entry.
     used_at: TimestampMs,
@@ -313,6 +313,9 @@ impl FanoutState {
     /// Stops leading a shard. Its new leader continues from the outbox.
     pub fn stop_leading(&mut self, shard: ShardId) {
         self.recovering.remove(&shard);
+
+        // The queues keep the ids of the removed conversations. `enqueue` drops each when it comes
+        // up.
         if self.leader_of.remove(&shard) {
             self.conversations
                 .retain(|_, conversation| conversation.shard != shard);
@@ -333,6 +336,8 @@ impl FanoutState {
 
     /// Handles an entry stored in a shard led here, which still has the conversation. Returns
     /// whether it is dispatched. Does not read the store.
+    /// Entries must come in the order of their seq. After a recovery, all conversations with
+    /// undelivered entries have a state here. So one without a state is delivered up to `seq`.
     pub fn stored(
         &mut self,
         shard: ShardId,
@@ -452,6 +457,8 @@ impl FanoutState {
         if full_destination.is_some() {
             return Err(Wait::Round);
         }
+
+        // A `turn` is the window's permission for this read, so the entry need not ask again.
         if is_heavy && turn.is_none() && !self.window.is_open(self.heavy_deliveries()) {
             return Err(Wait::Turn);
         }
@@ -486,6 +493,8 @@ impl FanoutState {
             traits,
         } = prepared;
         let mut items = 0;
+
+        // `leaving` are those of `users` whom this entry removes from the conversation.
         for (shard, users, leaving) in &recipients.shards {
             let destination = self.destinations.entry(*shard).or_default();
             if is_heavy {

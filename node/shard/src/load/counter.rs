@@ -80,6 +80,8 @@ impl LoadCounter {
             }) => {
                 // Each delivery counts for the slot of one recipient, in turn. Otherwise a large group
                 // would need a hash for each member.
+                // `seq` rises with each message, so it selects the turn. `None` if there is no
+                // recipient.
                 let turn = (seq.0 as usize).checked_rem(users.len());
                 // A delivery writes a message to the recipients' inboxes. A split can divide those,
                 // but not the commands of one conversation. So a delivery counts for its
@@ -105,6 +107,7 @@ impl LoadCounter {
     }
 
     /// Returns the commands of each slot since the last call.
+    /// The node moves them into its history of the load. `rotate` leaves them alone.
     pub fn take_slots(&mut self) -> Vec<(Slot, Counts)> {
         self.slots.drain().collect()
     }

@@ -9,7 +9,8 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Maximum number of ids that a sketch tracks.
+/// Maximum number of ids that a sketch tracks. More ids lower the error, but each command searches
+/// them linearly.
 const IDS_MAX: usize = 64;
 
 /// A number of commands, and their size.
@@ -76,7 +77,8 @@ impl Sketch {
         place
     }
 
-    /// Each decrement undoes an earlier increment, so a command costs one on average at most.
+    /// Lowers all weights, and frees the places that reach 0. Each decrement undoes an earlier
+    /// increment, so the loop takes at most one step for each command on average.
     fn decrement_all(&mut self) {
         // Backwards, so that a removal moves only an entry that is already done. Both lists make
         // the same swap, and the freed entry stays behind the tracked ones.

@@ -59,7 +59,7 @@ impl Answerable for ClientRead<v1::ListPinsRequest> {
         let mut reader = Reader::new(view, &conversation, &self.user, now());
         let timeline = reader.timeline()?;
         let PageRequest { after, limit } = self.page()?;
-        // The newest message is the first.
+        // The pins come by descending seq, so the page after a token has the lower ones.
         let before = after.unwrap_or(u64::MAX);
         let (mut answer, mut bytes, mut last) = (v1::ListPinsResponse::default(), 0, None);
         for (seq, annotation) in read::pins(view, &conversation) {
@@ -110,7 +110,8 @@ impl Answerable for query::Receipts {
 
         let PageRequest { after, limit } = self.page.clone();
         // A member who blocks the reader seems to have read nothing. The sorted list comes from the
-        // reader's shard. It is `None` if there are too many, and then all members count.
+        // reader's shard. It is `None` if there are too many, and then all members count as
+        // blockers. That hides receipts, and never reveals one.
         let blocks_reader = |user: &UserId| {
             self.blockers
                 .as_ref()

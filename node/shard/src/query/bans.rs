@@ -41,6 +41,7 @@ impl Answerable for ClientRead<v1::ListBansRequest> {
                 let record = entry.record();
                 // Without `left_seq` the user is a member, whom this list leaves out.
                 let muted_until = record.muted_until.filter(|_| record.left_seq.is_some());
+                // `None`: the record of a room has no end for a ban.
                 Some(ban(entry.id(), record.is_ban(), None, muted_until))
             })
         } else {

@@ -14,6 +14,7 @@ use carillon_routing::query;
 use crate::query::{Answerable, QueryError};
 
 /// Maximum number of blockers in an answer. A user with more sees no read positions at all.
+/// A partial list would reveal the positions of the blockers that it lacks.
 const BLOCKERS_MAX: usize = 1_000;
 
 /// Rejects a user who may not add members to the group.
@@ -34,6 +35,7 @@ pub(super) fn check_may_add(
 
 impl Answerable for query::Admissions {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        // `default` is the cluster's rule for users who have made no choice.
         let (actor, default) = (&self.actor, self.default_can_add);
         let answers = self.users.iter().map(|user| {
             let admission = read::admission(view, user, actor, default);

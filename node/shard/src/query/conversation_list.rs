@@ -55,6 +55,8 @@ pub(super) fn page(
         } else {
             Vec::new()
         },
+        // The gateway charges the user for these. Even a short page passes all rows, for the
+        // totals.
         rows_scanned,
     })
 }

@@ -65,6 +65,7 @@ impl Answerable for query::Conversation {
 }
 
 /// What the gateway must know of a conversation before it moves a user's read position.
+/// That is its last entry, how far it is delivered, and whether an expiry waits for a reader.
 impl Answerable for query::ReadCheck {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(Reader::new(view, &self.conversation, &self.user, now()).read_check()?)

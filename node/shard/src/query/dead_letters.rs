@@ -2,7 +2,7 @@
 //!
 //! A letter stores only the event's id: a timeline, a report or an inbox, and a position in it. So
 //! the event is built again from the current state. `only` selects one letter among the first
-//! `limit`; its caller sets the limit to the most letters that can exist.
+//! `limit`; its caller sets the limit to `DEAD_LETTERS_MAX`, the most that one slot can have.
 
 use carillon_api::reports;
 use carillon_api::webhook_entry::with_changed_message;

@@ -25,9 +25,11 @@ impl Answerable for query::Devices {
                 user_id: user.to_string(),
                 ..UserDevices::default()
             };
+            // The user's own record of the reader. Each kind of block hides the presence.
             if read::contact(view, user, &self.reader).block_mode.is_some() {
                 return shown;
             }
+            // `at` returns an empty text once the status has expired.
             shown.status = status(view, user).at(self.now).to_owned();
             if *user == self.reader {
                 shown.devices = devices(view, user, &read::push_targets(view, user));
@@ -51,6 +53,7 @@ impl Answerable for query::Presences {
                 unfiltered: UserDevices {
                     user_id: user.to_string(),
                     status: status.at(self.now).to_owned(),
+                    // No push targets, because other users read this answer.
                     devices: devices(view, user, &[]),
                 },
                 hides_presence: read::user_settings(view, user).hides_presence,
@@ -74,6 +77,7 @@ fn status(view: &impl ReadView, user: &UserId) -> Status {
 }
 
 /// The devices of a user, each with the node to which it was last connected.
+/// Only those in `targets` get their push target.
 fn devices(
     view: &impl ReadView,
     user: &UserId,

@@ -58,6 +58,8 @@ impl Answerable for query::Feed {
             limit: self.limit as usize,
             bytes_max: FEED_BYTES_MAX,
             channels_only: !self.all_groups,
+            // The page has no message with a lower id. Only from this id on do the sources have all
+            // posts that were delivered to the user.
             floor: self.floor,
             now: now(),
         };

@@ -12,11 +12,13 @@ use carillon_routing::query;
 
 use crate::query::{Answerable, QueryError};
 
-/// Maximum number of a user's uploads in an answer.
+/// Maximum number of a user's uploads in an answer. An erasure deletes those that it gets, and asks
+/// again until none is left, so the list needs no cursor.
 const UPLOADS_MAX: usize = 256;
 /// Maximum number of uses or references that one page reads.
 const HOLDERS_MAX: usize = 256;
 /// Maximum number of a user's own holders that a download asks, and that of other holders.
+/// It bounds the work of one download. A use at a holder beyond both lists is not found.
 const LIKELY_HOLDERS_MAX: usize = 500;
 
 impl Answerable for query::Files {
@@ -36,8 +38,8 @@ impl Answerable for query::FileReferences {
     }
 }
 
-/// For a file with too many holders to ask: some of the user's own, and those with the widest
-/// audiences.
+/// For a file with too many holders to ask: those in `own` that refer to it, and those with the
+/// widest audiences. The gateway fills `own` with the user and their listed conversations.
 impl Answerable for query::LikelyHolders {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let limit = LIKELY_HOLDERS_MAX;

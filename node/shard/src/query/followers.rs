@@ -16,7 +16,7 @@ use carillon_routing::query::{self, AuthorAnswer, ClientRead};
 use crate::query::{Answerable, QueryError};
 
 /// Maximum number of follow requests that are checked for blocks when they are counted. All further
-/// ones count as not blocked.
+/// ones count as not blocked. That bounds the reads of a query, but the count may then be too high.
 const CHECKED_REQUESTS_MAX: usize = 1_000;
 
 impl Answerable for query::Author {
@@ -53,7 +53,8 @@ impl Answerable for query::Author {
                 request_count,
                 state: state.into(),
             },
-            // What the shards of the reader and of the named followers must have of this author.
+            // The author's shard decides who follows, and each follower's shard has a copy. These
+            // are the records that the reader and the named followers must have there.
             follow,
             follows: counts.following + counts.requested,
             follower_records: self.followers.iter().map(follow_of).collect(),

@@ -17,12 +17,14 @@ use carillon_routing::query;
 use crate::query::{Answerable, QueryError};
 
 /// Maximum number of rows behind a badge in an answer.
+/// The sums still cover all rows.
 const BADGE_ROWS_MAX: usize = 100;
 
 /// The devices have only their ids and cursors. The query `Devices` has the rest.
 impl Answerable for query::InspectUser {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let user = &self.user;
+        // The messages of large groups are in no inbox, so the query brings their summaries.
         let rows = read::badge_rows(view, user, &self.summaries, self.now);
         let devices = read::devices(view, user).into_iter();
         let devices = devices.map(|(device, _)| v1::InspectedDevice {
@@ -102,6 +104,7 @@ impl Answerable for query::ExplainInConversation {
 }
 
 /// Continues that explanation in the recipient's shard.
+/// `begun` is the answer of the conversation's shard, and `online` has the devices with a stream.
 impl Answerable for query::ExplainForUser {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(explain::explain_for_user(

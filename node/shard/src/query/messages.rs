@@ -4,6 +4,10 @@
 //! of its messages: edits, deletions, reactions and pins. A `Reader` decides what one user may see.
 //! A *row* is one conversation in a user's list, and its *preview* is the newest message.
 //! *Watchers* have the conversation on their screen.
+//!
+//! The gateway has prepared each `ListMessagesRequest` (`prepare` in its `unary/messages.rs`). So
+//! `page_size` is within the limit, `seqs` ascend without duplicates, and a page token has become
+//! `start` or `min_seq`.
 
 use carillon_api::convert;
 use carillon_api::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_MAX};
@@ -98,7 +102,8 @@ impl Answerable for query::Messages {
             Some(Start::Seqs(requested)) => {
                 let seqs = requested.seqs.iter().map(|seq| Seq(*seq));
                 let mut seqs = Vec::from_iter(seqs.filter(|seq| *seq >= min_seq));
-                // `passed` is the number of requested seqs that this page settles.
+                // `select` drops the seqs that the user may not fetch, or that lie beyond the end.
+                // `passed` is the number of the others that this page settles.
                 let (records, passed) = timeline.select(&mut seqs, limit);
                 let first_stored = records.first().map(|(seq, _)| *seq);
                 let trimmed = trimmed_messages(conversation, &seqs[..passed], first_stored);
@@ -133,6 +138,9 @@ fn trimmed_messages(
 
 /// Answers for rows of a user's conversation list: each conversation, and its newest message of a
 /// user through the reference that the reader can see.
+///
+/// `messages`, `message_ids` and `ends` have one element for each reference, in the same order. So
+/// a row without a preview gets an empty message and the id 0.
 pub(super) fn previews(
     view: &impl ReadView,
     user: &UserId,
@@ -225,6 +233,8 @@ pub(super) fn for_invitee(
 impl Answerable for query::Changes {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let conversation = &self.conversation;
+        // One read serves all watchers, so it checks no access. `views` then says what each of them
+        // may see, and the receiver must apply it.
         let changes = self.after.and_then(|after| {
             read::unrestricted::changes(view, conversation, after, UPDATE_LIMIT, |_| true)
         });

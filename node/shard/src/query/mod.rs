@@ -59,7 +59,8 @@ pub use crate::query::resolve::lacks_messages;
 
 /// A query that a shard answers from its state.
 trait Answerable: TypedQuery {
-    /// Checks that the query's user may read the data, and reads it.
+    /// Checks that the query's user may read the data, and reads it. The default rejects the query,
+    /// because other code must have answered it before.
     fn answer(&self, _view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Err(QueryError::Malformed)
     }

@@ -15,7 +15,8 @@ use carillon_routing::query::{self, SentSinceAnswer};
 
 use crate::query::{Answerable, QueryError};
 
-/// Maximum number of reports that a query with filters checks. It is more than a page.
+/// Maximum number of reports that a query with filters checks. It bounds the time of a query
+/// whose filters match little. It is more than a page, so that common matches still fill one.
 const REPORTS_CHECKED_MAX: usize = 2_000;
 
 /// Those of the reported messages that are in the reporter's inbox; `None` if the conversation is
@@ -95,6 +96,7 @@ impl Answerable for query::ModeratedMessages {
                 messages: self.limit as usize,
                 bytes: PAGE_BYTES_MAX as usize,
             },
+            // Moderators see the whole history, with its deleted messages.
             min_seq: Seq(0),
             without_deleted: false,
         };
@@ -136,6 +138,8 @@ impl Answerable for query::ConversationsWithRow {
     }
 }
 
+/// One page of a user's messages and reactions since a time. Both scans go backward, each from its
+/// own `…_before` position. The answer has their next positions; 0 says that a scan has ended.
 impl Answerable for query::SentSince {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let sender = (&self.user, self.since);

@@ -153,7 +153,8 @@ fn public_group(summary: &ConversationSummary) -> v1::Conversation {
 }
 
 /// Converts as many matches as fit into a page. The hit that exceeds the size is still included, so
-/// a page always makes progress. Otherwise the page continues where the scan has stopped.
+/// a page always makes progress. The next page then begins after that hit. If all matches fit, it
+/// begins after `stopped_at`: the last key that was read, if a limit has ended the scan.
 fn answer<T>(matches: NameMatches<T>, hit: impl Fn(T) -> NameHit) -> Page<NameHit, Bytes> {
     let (mut hits, mut bytes) = (Vec::new(), 0);
     let mut next = matches.stopped_at.map(Bytes::from);

@@ -31,7 +31,8 @@ use crate::query::{Answerable, QueryError};
 /// The maximum length of a notification's text, in bytes. A lock screen shows less.
 const TEXT_BYTES_MAX: usize = 1_000;
 
-/// The results of [`preview`]. All recipients of a message in one query share it.
+/// The results of [`preview`]. All recipients of a message in one query share it. That is safe
+/// because `read::notification_source` checks each user's access before it returns the message.
 type Previews = BTreeMap<(ConversationId, Seq), (String, &'static str)>;
 
 impl Answerable for query::NotifiableMembers {
@@ -43,7 +44,9 @@ impl Answerable for query::NotifiableMembers {
         let mut notified = self.users.clone();
         notified.retain(|user| view.get(&devices(user)).is_some());
 
-        // This fills the caches for the command that follows for these users.
+        // This answer does not need these records. The read fills the store's caches for the
+        // command `NotifyMembers`, which follows for these users and must not delay the shard's
+        // log.
         view.prefetch(
             notified
                 .iter()

@@ -3,7 +3,8 @@
 //! An inbox and a list are in the user's shard, and store only a conversation and a seq. The
 //! gateway asks the conversation's shard for the messages. The delivery to the inbox has checked
 //! the membership, so a former member still gets them. With `previews`, each reference stands for
-//! the newest visible message through that seq.
+//! the newest visible message through that seq. Visibility depends on the user, so a query without
+//! one ignores `previews`.
 
 use std::collections::{HashMap, HashSet};
 
@@ -44,7 +45,8 @@ impl Answerable for query::MessagesByRef {
             };
 
             // A reference beyond the conversation's end shows the gateway that a recovery has lost
-            // the entry. The empty message keeps the positions of the answer.
+            // the entry. So the answer has the last seq for each message that is missing. The empty
+            // message keeps `messages` and `message_ids` parallel to `refs`.
             if found.is_none() {
                 answer.ends.push(messages::end_of(view, id));
             }

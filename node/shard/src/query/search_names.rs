@@ -49,6 +49,8 @@ impl Answerable for query::GroupsOfSlot {
                 let texts = [summary.name.as_str(), id.as_str()].into_iter();
                 if is_group && name_query.is_in(texts.chain(values(&summary.profile.attributes))) {
                     found.push((id.clone(), conversation(&summary)));
+                    // The rest of this batch is not lost: the next query names the id after which
+                    // `read::conversations` continues.
                     if found.len() >= self.page.limit {
                         return Ok(found);
                     }

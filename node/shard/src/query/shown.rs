@@ -33,9 +33,11 @@ pub(super) fn delivered(
     let (entry, visibility) = reader.delivered(seq)?;
     let (id, changed) = (entry.message_id, reader.changed_by(&entry));
     let mut shown = with_visibility(reader, seq, entry, visibility);
+    // An invited user cannot read the timeline, and gets the invitation only here. They must not
+    // learn who else was invited.
     invitees::hide_others(&mut shown, reader.user());
-    // These are current, so they would show what has happened since the user left. The access is
-    // read only if there is something to hide.
+    // Annotations are current, so they would show what has happened since the user left. `may_read`
+    // comes last, so that it reads the state only if there is something to hide.
     shown.annotations.take_if(|all| {
         (all.pinned || !all.reactions.is_empty() || all.thread.is_some()) && !reader.may_read(seq)
     });

@@ -28,11 +28,14 @@ impl Answerable for query::Subscribe {
             },
             Topic::LargeGroups(user) => large_groups(view, user),
         };
+
+        // The other list, `ended`, only removes subscriptions, and gets no answer.
         Ok(self.topics.needed.iter().map(state).collect())
     }
 }
 
-/// The leader fills the answer from its memory.
+/// `Resume` continues subscriptions at a new leader. The answer names the topics that may have
+/// changed meanwhile. The leader fills it from its memory, so this one is empty.
 impl Answerable for query::Resume {
     fn answer(&self, _view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(Self::Answer::default())
@@ -53,6 +56,7 @@ fn inbox(view: &impl ReadView, user: &UserId) -> TopicState {
 }
 
 /// The end of a timeline, and which of `users` may get its pushes, by their positions in that list.
+/// `visible_from` has the first seq that each of these members may see, where 1 means all.
 fn timeline(view: &impl ReadView, group: &ConversationId, users: &[UserId]) -> TopicState {
     let users = (0..).zip(users);
     let mut state = TopicState::default();

@@ -16,6 +16,9 @@
 //! Eve. Its conversation is retried alone, and Eve's other events leave the shared requests. After
 //! 10 failures with 5 strikes the message is a dead letter. In an outage the balance does not grow,
 //! so there are no strikes, and all events wait.
+//!
+//! A *shared* request has the events of several timelines. The *balance* of a kind counts its
+//! successful rounds, minus the failed ones: see [`Suspects::count_round`].
 
 use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
@@ -39,9 +42,12 @@ const RETRIES_IN_FLIGHT_MAX: usize = 8;
 const OUTAGE_FAILURES: u32 = 32;
 const OUTAGE_INTERVAL: Duration = Duration::from_secs(1);
 /// An event becomes a dead letter after this number of failures, if it has enough strikes.
+/// Higher numbers make a wrong dead letter rarer, and block the event's timeline for longer.
 const FAILURES_MIN: u32 = 10;
 const STRIKES_MIN: u32 = 5;
 /// The number of failures that suffices if its sender has just caused such a dead letter.
+/// It needs no strikes. Such a dead letter does not renew [`Suspicion::Proven`], so in an outage
+/// this exception to the invariant ends within [`SUSPECTED_FOR`].
 const FAILURES_OF_PROVEN_MIN: u32 = 2;
 
 /// How sure it is that the events of a sender make the backend fail.

@@ -89,13 +89,16 @@ pub struct Webhooks {
     router: Arc<Router>,
     cluster: Arc<Cluster>,
     workers: Mutex<HashMap<ShardId, Arc<ShardWorker>>>,
+    /// The senders and kinds of events that may make requests fail. All shards share this
+    /// knowledge.
     suspects: Mutex<Suspects>,
     metrics: WebhookMetrics,
     /// Lets `on_leadership_change`, which has only `&self`, start a task that owns this value.
     me: Weak<Webhooks>,
 }
 
-/// The worker of a shard that this node leads.
+/// The worker of a shard that this node leads. A *shared request* has the events of all its
+/// timelines that are not set aside.
 struct ShardWorker {
     shard: ShardId,
     pending: Mutex<PendingTimelines>,
@@ -324,6 +327,7 @@ impl ShardWorker {
         }
     }
 
+    /// Stops the tasks. The flag comes first, so that each task sees it when it wakes.
     fn end(&self) {
         self.has_ended.store(true, Ordering::Release);
         self.wake.notify_one();

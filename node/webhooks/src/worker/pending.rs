@@ -29,9 +29,9 @@ pub struct PendingTimelines {
     due: VecDeque<TimelineId>,
     /// The content of `due`, so that each timeline is listed once.
     listed: HashSet<TimelineId>,
-    /// Sorted by the time at which the inbox must be checked.
+    /// Sorted by the time at which the inbox must be checked, because all have the same delay.
     inboxes: VecDeque<(Instant, UserId)>,
-    /// The same for `inboxes`.
+    /// The users in `inboxes`. A further hint for one of them keeps the earlier time.
     listed_users: HashSet<UserId>,
     /// The shard may have markers that are not listed here.
     is_incomplete: bool,

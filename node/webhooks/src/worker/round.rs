@@ -113,6 +113,8 @@ pub fn collect(
     replica: &dyn LocalReplica,
 ) -> Round {
     let reader = replica.reader();
+    // `pending` is a bounded list in memory of the timelines with markers. If it lacks some and has
+    // space for them, it is filled from the state.
     if pending.lock().take_incomplete() {
         // A bad block ends the scan, and that is accepted. The timelines behind it are listed again
         // with their next event, or by the next leader on another disk.
@@ -168,6 +170,7 @@ fn read_markers(pending: &Mutex<PendingTimelines>, reader: &ShardReader) {
 
 /// Adds the unsent entries of a conversation, as many as fit into the round.
 fn read_entries(reader: &ShardReader, conversation: ConversationId, round: &mut Round) {
+    // Read at least one entry, so that the timeline advances.
     let max = EVENTS_MAX.saturating_sub(round.events.len()).max(1);
     let mut bytes = EVENT_BYTES_MAX.saturating_sub(round.event_bytes);
     let Some(page) = read::pending_webhook_entries(reader, &conversation, max, bytes) else {
@@ -253,6 +256,7 @@ fn read_inbox(replica: &dyn LocalReplica, user: UserId, round: &mut Round) {
         let badge = replica
             .unread_rows(&user)
             .badge(&LargeGroupSummaries::default(), now());
+        // No position yet: `resolve_missed` must read the messages first, and that may fail.
         round.missed.push((user, missed, badge));
     }
 }

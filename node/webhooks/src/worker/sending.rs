@@ -171,6 +171,7 @@ impl Webhooks {
         };
         // Read before the request, so that only successes before a failure count against the event.
         let balance = self.suspects.lock().balance(&timeline);
+        // `before` has the failures of the timeline's earlier retries; none at its first one.
         let mode = if before.is_some() {
             Mode::Stuck
         } else {
@@ -178,7 +179,10 @@ impl Webhooks {
         };
         let mut sent = self.send(&worker, &round, mode).await;
 
-        // The event that has failed either becomes a dead letter, or waits for the next retry.
+        // The event that has failed either becomes a dead letter, or waits for the next retry. It
+        // is *proven* to be the cause after enough failures between which the balance grew. Later
+        // events of its sender then become dead letters after fewer failures. `isolation.rs` has
+        // the numbers.
         let mut postponed = None;
         if let (Some(status), Some(event)) = (sent.failure, round.origins.get(sent.done)) {
             let (stuck, now) = (Stuck::failed(before, event.id.seq, balance), Instant::now());
@@ -214,7 +218,8 @@ impl Webhooks {
             let due_at = Instant::now() + back_off(stuck.failures);
             worker.aside.lock().postpone(event, stuck, due_at);
         } else {
-            // The shared task has dropped the timeline's hints meanwhile, so it is listed again.
+            // `run` has skipped this timeline while it was set aside, and has taken it off
+            // `pending`. So it is listed again.
             worker.aside.lock().remove(&timeline);
             worker.pending.lock().add(timeline);
             worker.wake.notify_one();
@@ -250,6 +255,7 @@ impl Webhooks {
             match outcome {
                 PostOutcome::Accepted => {
                     self.metrics.accepted.inc_by(events.len() as u64);
+                    // A slow request delays all events of the shard, even if it succeeds.
                     if self.client.is_slow(now - began) {
                         suspects.suspect(origins, Suspicion::Likely, now);
                     } else {

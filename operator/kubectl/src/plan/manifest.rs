@@ -63,6 +63,7 @@ pub(super) async fn dry_run(
     // The manager of a server-side apply, if one has written the object. Entries of subresources,
     // such as the operator's status, do not count. Only an apply can create a missing object.
     let applier = match &current {
+        // The default manager of `kubectl apply --server-side`.
         None => Some("kubectl".to_owned()),
         Some(current) => current.managed_fields().iter().find_map(|entry| {
             let is_whole = entry.subresource.as_deref().unwrap_or_default().is_empty();
@@ -75,6 +76,7 @@ pub(super) async fn dry_run(
         // conflict.
         Some(manager) => (PatchParams::apply(&manager).force(), Patch::Apply(object)),
         None => {
+            // A client-side apply. Without a readable annotation, no field counts as dropped.
             let last = current.as_ref().and_then(|current| {
                 serde_json::from_str::<Value>(current.annotations().get(LAST_APPLIED)?).ok()
             });

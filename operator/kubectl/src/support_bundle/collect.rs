@@ -38,10 +38,12 @@ const OBJECTS_MAX: u32 = 500;
 /// Maximum number of lines to read from the end of each log.
 const LOG_LINES_MAX: i64 = 20_000;
 /// Maximum number of bytes to keep of each log.
+/// `Tail` applies it here, because the API server's own byte limit would cut the newest lines.
 const LOG_BYTES_MAX: usize = 4 << 20;
 /// Timeout of one request.
 const READ_LIMIT: Duration = Duration::from_secs(20);
 /// Timeout of one log.
+/// A log that takes longer keeps the lines that have arrived.
 const LOG_LIMIT: Duration = Duration::from_secs(60);
 /// Selector for the operator's Pods.
 const OPERATOR: &str = "app.kubernetes.io/name=carillon-operator";

@@ -41,7 +41,8 @@ pub struct SupportBundleArguments {
     operator_namespace: String,
 }
 
-/// Runs `carillon kubernetes support-bundle`.
+/// Runs `carillon kubernetes support-bundle`. `given` has the global options, which only the
+/// connection to the admin API uses.
 pub(super) async fn run(
     connection: &Connection,
     arguments: &SupportBundleArguments,
@@ -158,7 +159,7 @@ impl Bundle {
     }
 
     /// Adds a file, or reports why its content could not be read. Fails only if the archive cannot
-    /// be written.
+    /// be written. It does not redact `text`, so collectors must use `object` or `log`.
     fn put(&mut self, file: &str, text: anyhow::Result<String>) -> anyhow::Result<()> {
         match text {
             Ok(text) => {

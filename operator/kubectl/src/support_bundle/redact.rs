@@ -38,6 +38,7 @@ const SECRET_NAMES: [&str; 10] = [
 /// Fields whose names look like secrets, but that only refer to a Secret.
 const REFERENCES: [&str; 2] = ["secretName", "tokenSecretName"];
 /// Minimum length of an API key's secret, without its prefix.
+/// A generated one has 43 characters: 32 random bytes in Base64.
 const API_KEY_CHARS_MIN: usize = 40;
 /// The markers around a private key, which include its type.
 const KEY_MARK: &str = "PRIVATE KEY-----";
@@ -98,6 +99,7 @@ pub(super) fn text(said: &str) -> String {
 
 /// Splits a text before its first private key. If the start of that key is missing, as in the tail
 /// of a log, the key begins with the text.
+/// The second part runs to the end of the text, and the caller finds the key's end in it.
 fn private_key(said: &str) -> Option<(&str, &str)> {
     let mark = said.find(KEY_MARK)?;
     let Some(begin) = said[..mark].rfind(BEGIN_MARK) else {

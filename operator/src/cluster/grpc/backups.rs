@@ -2,7 +2,7 @@
 //!
 //! The operator's backup tasks call them. A node works only while its call is open, and streams its
 //! progress. A broken stream is `BackupInterrupted`, which the caller retries: the next attempt
-//! keeps the files that exist.
+//! keeps the files that exist. A *member* is the Pod of a node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -136,6 +136,8 @@ impl GrpcAdmin {
         let (mut problem, mut is_complete) = (None, false);
         // Read on after a problem: the node marks each damaged file, so that it is copied again.
         while let Some(answer) = next_answer::<proto::VerifyBackupRequest>(&mut answers).await? {
+            // The node's last response has equal counts. Its `archive_problem` is ignored, because
+            // a gap in the log archive does not affect the backup itself.
             is_complete = answer.files == answer.files_total;
             problem = problem.or(answer.problems.into_iter().next());
         }

@@ -274,6 +274,7 @@ pub async fn run(
             let (selector, state) = (arguments.node.into(), proto::NodeState::Decommissioning);
             return membership::drain(&admin, &selector, state, &arguments.options, output).await;
         }
+        // The `false` of these two is `force`, which only `mark-lost` offers.
         AdminCommand::Cordon(arguments) => {
             let state = proto::NodeState::Cordoned;
             membership::set(&admin, &arguments.node.into(), state, false, output).await?;

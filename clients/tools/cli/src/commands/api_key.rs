@@ -2,6 +2,7 @@
 //!
 //! The command calls no cluster. It generates a secret, and a TOML entry that describes the key.
 //! The key works once an operator adds this entry to the key file of the nodes.
+//! The entry has only the secret's SHA-256 hash, so a lost secret cannot be recovered.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -65,6 +66,7 @@ fn lifetime(text: &str) -> Result<Duration, String> {
 }
 
 /// The list of an option; none if the option is not given.
+/// None leaves the key unrestricted.
 fn patterns(ids: Vec<String>) -> anyhow::Result<Option<IdPatterns>> {
     let patterns = (!ids.is_empty()).then(|| IdPatterns::new(ids));
     patterns.transpose().map_err(anyhow::Error::msg)

@@ -85,6 +85,7 @@ fn find_method(name: &str) -> anyhow::Result<MethodDescriptor> {
             continue;
         }
         for method in service.methods() {
+            // This also skips `Connect`. No method of this package streams only its requests.
             if method.is_server_streaming() {
                 continue;
             }

@@ -133,6 +133,7 @@ async fn list(arguments: ListArguments, cluster: &Cluster, output: Output) -> an
 /// The table of `conversation list`, and of `/list` in a chat.
 pub fn conversation_table(list: &[v1::ConversationSummary], user: &str) -> comfy_table::Table {
     let now_ms = format::now_ms();
+    // The last column has no title, and describes the state of the conversation for this user.
     let mut table = output::table(&["#", "conversation", "id", "unread", "last", ""]);
     for (index, summary) in list.iter().enumerate() {
         let state = summary.state.clone().unwrap_or_default();

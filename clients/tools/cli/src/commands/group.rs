@@ -100,6 +100,7 @@ async fn create(
     let group = api.create_conversation(kind, id, name, &members).await;
     let group = group.context("cannot create the group")?;
     // The response does not list the invited users. Each named user who is no member is one.
+    // `member_count` includes the creator, who may also be among the named users.
     let named: BTreeSet<&str> = members
         .into_iter()
         .chain([&*arguments.actor.user])
@@ -119,6 +120,8 @@ async fn create(
 }
 
 async fn add(arguments: AddArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
+    // `conversation` is ignored. The flag exists only so that `-c GROUP` parses, as in other
+    // commands.
     let AddArguments {
         actor,
         group,

@@ -178,6 +178,7 @@ impl Measurement {
             Ok(latency) => self.latencies.push(latency),
             Err(error) => {
                 self.failed += 1;
+                // This cannot clear an earlier reason, because `send` ends as soon as there is one.
                 self.stopped = (self.failed >= FAILED_MAX).then(|| format!("sends fail: {error}"));
             }
         }

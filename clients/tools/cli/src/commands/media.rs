@@ -94,6 +94,7 @@ async fn write(
 
 /// Uploads a file, and returns an attachment with it. The file is not decoded, so the attachment
 /// has no dimensions and no duration.
+/// The cluster deletes the file unless a message refers to it within a day.
 pub async fn attachment(api: &Api, path: &Path) -> anyhow::Result<v1::Attachment> {
     let doing = || format!("cannot upload {}", path.display());
     let file = File::open(path).await.with_context(doing)?;

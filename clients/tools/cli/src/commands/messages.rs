@@ -68,7 +68,7 @@ async fn schedule(
 ) -> anyhow::Result<()> {
     let wait_ms = i64::try_from(wait.as_millis()).unwrap_or(i64::MAX);
     let at_ms = format::now_ms().saturating_add(wait_ms);
-    // The message as `ListScheduledMessages` returns it.
+    // For the JSON output: the message as `ListScheduledMessages` returns it.
     let scheduled = v1::ScheduledMessage {
         conversation_id: conversation.as_str().to_owned(),
         client_message_id: id.as_str().to_owned(),
@@ -80,6 +80,8 @@ async fn schedule(
         conversation_id: conversation.to_string(),
         client_message_id: id.to_string(),
         content: Some(content),
+
+        // The arguments reject `--expires-in` together with `--delay`.
         expiry: None,
         send_at_ms: at_ms,
     };

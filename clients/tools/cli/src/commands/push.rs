@@ -161,6 +161,8 @@ async fn send(arguments: SendArguments, cluster: &Cluster, output: Output) -> an
     let server = BackendClient::new(&cluster.endpoints, cluster.credentials()?)?;
     let random: u64 = rand::random();
     let id = arguments.id.unwrap_or_else(|| format!("{random:016x}"));
+    // All calls share the ID. After a failure, earlier chunks stay stored, and a repetition with
+    // the same `--id` replaces their notifications.
     for users in arguments.users.chunks(NOTIFIED_USERS_MAX) {
         let request = v1::SendNotificationRequest {
             user_ids: users.to_vec(),

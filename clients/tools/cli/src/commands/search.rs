@@ -63,6 +63,7 @@ enum Sort {
 /// Rejects a search word that looks like an option. A word may start with a hyphen, so clap treats every
 /// argument after the first word as a word.
 fn parse_word(word: &str) -> Result<String, &'static str> {
+    // Only these short options are rejected, because `-old` excludes the word "old".
     if word.starts_with("--") || matches!(word, "-c" | "-h" | "-n" | "-o") {
         return Err("this looks like an option; put options before the words");
     }
@@ -151,7 +152,8 @@ pub async fn run(
 
 /// Reads pages until there are enough results. A page may be short or empty although more follow,
 /// because the cluster filters the hits of its index. `total` is that of the first page.
-/// `incomplete` is set if any page has it.
+/// `incomplete` is set if any page has it. Hits beyond `limit` are cut off, so the returned
+/// `next_page_token` may skip some.
 pub async fn all(
     api: &Api,
     mut request: v1::SearchRequest,

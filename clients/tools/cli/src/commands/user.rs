@@ -222,6 +222,7 @@ fn show(output: Output, users: Vec<v1::User>) -> anyhow::Result<()> {
 }
 
 /// Returns a table row: user, name, status and attributes.
+/// Users write these texts, so `printable` replaces the characters that control a terminal.
 fn row(profile: &v1::Profile) -> [String; 4] {
     let name = if profile.deleted {
         "(deleted)".to_owned()

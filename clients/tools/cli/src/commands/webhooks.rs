@@ -84,6 +84,8 @@ pub async fn run(
                 let deleted = server.call(request).await;
                 deleted.context("cannot delete the events")?;
             }
+            // The cluster ignores unknown ids and returns no count, so this is the requested
+            // number.
             let shown = match (output, ids.len()) {
                 // The request serves as the output, because it lists the ids.
                 (Output::Json, _) => output::json(&to_value(&v1::DeleteDeadLettersRequest { ids })),
@@ -199,6 +201,7 @@ async fn dead_letters(server: &BackendClient) -> anyhow::Result<Vec<v1::DeadLett
 fn show(output: Output, events: Vec<v1::DeadLetter>) -> anyhow::Result<()> {
     let shown = match output {
         Output::Table => {
+            // The status is the backend's HTTP status; 0 if it gave none.
             let mut table = output::table(&["event", "rejected at", "status", "message"]);
             for dead_letter in &events {
                 let event = dead_letter.event.clone().unwrap_or_default();

@@ -1,8 +1,9 @@
 //! Formats messages as text: contents, attachments, deletions and system messages.
 //!
 //! The command-line tools print these texts to terminals. So all public functions return text that
-//! has passed through `printable`, which replaces control characters. A *system message* is an
-//! entry about a change, such as a new member. Its *actor* is the user who made the change.
+//! has passed through `printable`, which replaces control characters and keeps newlines. A *system
+//! message* is an entry about a change, such as a new member. Its *actor* is the user who made the
+//! change.
 
 use carillon_client::proto as v1;
 use v1::attachment::Kind;
@@ -196,6 +197,8 @@ fn concealed(change: &Change) -> Option<&'static str> {
     reason = "one row for each kind of system message"
 )]
 fn change(system_message: &v1::SystemMessage) -> String {
+    // This comes first, because the rows below would take an empty id for a moderator or for no
+    // user.
     if let Some(text) = system_message.change.as_ref().and_then(concealed) {
         return text.to_owned();
     }
@@ -387,7 +390,7 @@ fn updated(update: &v1::ConversationUpdate) -> String {
     parts.join(", ")
 }
 
-/// Joins the user ids with commas, without `except`.
+/// Joins the user ids with commas, without `except`. No id is empty, so `""` keeps all.
 fn others(members: &[String], except: &str) -> String {
     let names: Vec<&str> = members
         .iter()

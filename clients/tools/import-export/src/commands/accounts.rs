@@ -32,7 +32,8 @@ impl Accounts {
             None => {}
         }
         let needs_tag = user.is_deactivated && is_new(known);
-        // The tag alone is what an interrupted run has left.
+        // An interrupted run has left the tag. It counts only as the sole tag, because
+        // `ban_deactivated` removes all tags.
         if needs_tag || known.tags == [PENDING_TAG] {
             self.pending.insert(user.id.clone());
         }
@@ -63,6 +64,7 @@ impl Import<'_> {
             // A newer file may have reactivated the user. The tag goes last, so that an
             // interruption cannot lose the ban.
             if self.export.is_deactivated(user) {
+                // `None` is a ban without an end.
                 let banned = self.backend.ban_user(user, None, BAN_REASON).await;
                 banned.with_context(cannot)?;
             }
@@ -80,6 +82,8 @@ impl Import<'_> {
             let user_ids = users.iter().map(|user| user.id.clone()).collect();
             let known = self.backend.call(v1::GetUsersRequest { user_ids }).await;
             let mut updates = Vec::new();
+            // The response has the users in the order of the request. `known` is the cluster's
+            // record.
             for (user, known) in users
                 .iter()
                 .zip(known.context("cannot get the users")?.users)
@@ -196,6 +200,7 @@ impl Import<'_> {
 
         // Halves a rejected batch until it finds the invalid profile.
         let mut parts = vec![updates];
+        // Only the first part can be empty, because a part that is halved has at least two updates.
         while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
             let error = match self.backend.update_users(part.clone()).await {
                 Ok(_) => continue,

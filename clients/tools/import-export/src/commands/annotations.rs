@@ -28,6 +28,8 @@ pub(super) async fn import<'a>(
     exported: &'a ExportedConversation,
     progress: &'a Progress<'_>,
 ) -> anyhow::Result<()> {
+    // The first member is the owner. A conversation without members was omitted when the file was
+    // read.
     let (timeline, owner) = (progress.timeline, &exported.conversation.members[0]);
     let mut batch = Batch {
         import,
@@ -71,7 +73,8 @@ pub(super) async fn import<'a>(
 }
 
 impl Batch<'_> {
-    /// Adds a reaction, or a pin for `None`. An unknown time becomes that of the message.
+    /// Adds a reaction, or a pin for `None`.
+    /// An unknown time, which is 0, becomes that of the message. So does any earlier time.
     async fn push(
         &mut self,
         (seq, message): (u64, &Message),
@@ -107,6 +110,9 @@ impl Batch<'_> {
             annotations: std::mem::take(&mut self.annotations),
         };
         let (locations, mut retries) = (std::mem::take(&mut self.locations), 0);
+
+        // The client has already waited within each call, so these retries need no pause. They
+        // outlast an election.
         let response = loop {
             match self.import.backend.call(request.clone()).await {
                 Err(error) if error.is_transient() && retries < RETRIES_MAX => retries += 1,

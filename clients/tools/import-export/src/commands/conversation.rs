@@ -302,6 +302,7 @@ impl ConversationImport<'_> {
     /// Adds the followers of the file, except those who may have left since an earlier run.
     async fn add_followers(&self) -> Result<(), ClientError> {
         let mut added = Vec::new();
+        // The first member is the author.
         for user in &self.conversation.members[1..] {
             let is_deleted = self.import.accounts.deleted.contains(user);
             // An unreadable entry may say that this follower has left.
@@ -348,6 +349,7 @@ impl ConversationImport<'_> {
     async fn restore_late_roles(&mut self, may_change: bool) -> Result<(), ClientError> {
         self.add_members(may_change, true).await?;
         let group = self.conversation;
+        // The file lists the real owner first.
         let (creator, owner) = (group.creator(), &group.members[0]);
         if creator == owner {
             return Ok(());
@@ -555,6 +557,8 @@ impl ConversationImport<'_> {
             let messages = part.iter();
             let messages = messages.map(|message| self.to_imported(message, part, &mut omitted));
             let messages = messages.collect();
+            // The call names its position. If another entry has taken it, the call fails with
+            // `ImportOutOfOrder`, and `import_through` reads the timeline and continues.
             let first_seq = self.progress.last_seq + 1;
             match (
                 backend.import_messages(self.id, first_seq, messages).await,
@@ -597,7 +601,8 @@ impl ConversationImport<'_> {
     ) -> v1::ImportedMessage {
         let mut content = one.message.content.clone();
         if let Some(target) = one.reply_to {
-            // A target in this same call has no seq yet. It will get the one at its offset.
+            // A target in this same call has no seq yet. It will get the one at its offset,
+            // because the indexes of a part are consecutive, and a call stores them in that order.
             let seq = match target.checked_sub(part[0].index) {
                 Some(offset) => Some(self.progress.last_seq + 1 + offset),
                 None => self.progress.seq_of(target),

@@ -382,7 +382,7 @@ impl<'a> Export<'a> {
 
     /// Writes what the user has chosen for a conversation.
     fn state(&mut self, id: &str, user: &str, mut known: v1::ConversationState) -> io::Result<()> {
-        // An import cannot store a read position.
+        // An import cannot store a read position, so the mark replaces the unread count.
         if known.unread > 0 && matches!(self.out, ExportWriter::Lines(_)) {
             self.omissions.add(Omission::ReadPosition, id);
             known.marked_unread = true;
@@ -688,6 +688,7 @@ impl<'a> Export<'a> {
             download => download.with_context(cannot)?,
         };
 
+        // The end of the download shows only after its last bytes, so the last piece may be empty.
         let (mut offset, mut data, mut is_last) = (0, Vec::new(), false);
         while !is_last {
             match download.try_next().await.with_context(cannot)? {
@@ -719,7 +720,7 @@ impl<'a> Export<'a> {
         let read = privacy(&self.user.as_user(id)?, id).await;
         // `NotAllowed` means that the credentials cannot act as other users, as with a user's
         // token. They would be rejected once for each member, so this turns off all further reads
-        // as others.
+        // as others. The caller has checked `reads_as_others`, so this never turns it on.
         let is_token = |error| has_reason(error, &[Reason::NotAllowed]);
         self.reads_as_others = !read.as_ref().is_err_and(is_token);
         let mut user = if_permitted(read, self.omissions)?;
@@ -729,7 +730,8 @@ impl<'a> Export<'a> {
         Ok(user)
     }
 
-    /// Writes the users whom the export has named, with their pictures.
+    /// Writes the users whom the export has named, with their pictures. Blocks are private, so
+    /// another user keeps only the blocks of users in the file.
     async fn profiles(&mut self) -> anyhow::Result<()> {
         let mut users = std::mem::take(&mut self.users);
         users.extend(self.privacy.as_ref().map(|own| own.id.clone()));

@@ -129,6 +129,8 @@ impl<'a> Files<'a> {
     }
 
     /// Counts the files that a message of an earlier import lacks.
+    /// An upload replaces the address. So a stored message that still has a path or `missing:` has
+    /// no file.
     pub fn count_missing(&self, mut content: v1::Content, location: impl Fn() -> String) {
         visit_files(&mut content, &mut |mut reference| {
             let is_path = self.is_copied(&mut reference) && !is_upload(reference.url());
@@ -164,6 +166,8 @@ impl<'a> Files<'a> {
             Some(file) => {
                 let mime_type = type_of(&reference, &file);
                 let size_bytes = file.bytes.end - file.bytes.start;
+                // The name stays empty: `refer_to` takes only the address and the size from the
+                // result.
                 let upload = user.upload("", &mime_type, size_bytes, RangeReader(file));
                 match upload.await {
                     Ok(upload) => {
@@ -207,6 +211,8 @@ impl<'a> Files<'a> {
         file.read_exact_at(&mut picture, 0).ok().map(|()| picture)
     }
 
+    /// Clears all entries at the limit, which is simpler than an eviction and costs only repeated
+    /// uploads.
     fn remember(&self, url: String, upload: &v1::Media) {
         let mut uploaded = self.uploaded.borrow_mut();
         if uploaded.len() >= REMEMBERED_MAX {

@@ -35,7 +35,8 @@ use super::{connect, conversation, has_threads};
 /// Number of conversations that are imported concurrently.
 const CONVERSATIONS_MAX: usize = 8;
 /// After this number of conversations in a row for which the cluster was unavailable, the import
-/// does not start further ones.
+/// does not start further ones. One short outage can fail all concurrent ones, so it takes two
+/// such rounds.
 const UNAVAILABLE_MAX: usize = 2 * CONVERSATIONS_MAX;
 /// The exit code if an import or export has ended, but could not read or store some data. Unlike
 /// after a failure, another run alone changes nothing. 2 is the code for invalid arguments.
@@ -96,6 +97,7 @@ pub async fn import(
     }
     let export = &export;
     let conversations = export.conversations();
+    // The sorter drops conversations without members. The first member is the owner.
     let owners = conversations
         .iter()
         .map(|entry| &entry.conversation.members[0]);
@@ -129,6 +131,8 @@ pub async fn import(
     let has_failed = |id: &str| outcomes.get(id).is_some_and(Result::is_err);
     let all = conversations.iter().map(|entry| &entry.conversation);
     let failed = all.filter(|conversation| has_failed(&conversation.id));
+    // The creator is the member as whom the import acts: the first who may read all messages, or
+    // else the owner.
     let owners: HashSet<&str> = failed.map(|failed| failed.creator().as_str()).collect();
     let banned = import.ban_deactivated(|user| owners.contains(user)).await;
     let code = report(export, &outcomes, omissions, output)?;

@@ -6,7 +6,8 @@
 //! The file numbers its messages by *index*, and the cluster numbers its entries by *seq*. An
 //! imported message has the file's id as its `client_message_id`, so both can be matched. An entry
 //! is *unreadable* if the owner does not get it, or gets it without that id. It may be a message of
-//! the file, so the import must not guess after it.
+//! the file, so the import must not guess after it. The *owner* is the user as whom the import
+//! reads the timeline.
 
 use std::collections::HashSet;
 use std::io;
@@ -79,7 +80,8 @@ impl<'a> Progress<'a> {
         (index - run.index < run.length).then(|| run.seq + (index - run.index))
     }
 
-    /// Records that a message of the file is the next entry of the timeline.
+    /// Records that a message of the file is the next entry of the timeline. `index` must be at
+    /// least `next_index`, so that `runs` stays sorted.
     pub fn record(&mut self, index: u64) {
         self.last_seq += 1;
         let seq = self.last_seq;
@@ -206,6 +208,8 @@ impl<'a> Progress<'a> {
             return Ok(());
         }
         let next = self.timeline.message(self.next_index)?;
+        // An import can only append. `None` is less than each `Some`, so a timeline without foreign
+        // messages passes.
         if self.foreign_at_ms >= Some(next.sent_at_ms) {
             bail!(
                 "it already has other, newer messages; import it before users send messages to \

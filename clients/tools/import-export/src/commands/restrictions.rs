@@ -37,7 +37,8 @@ pub(super) async fn late_members(
         // A page may be cut short, or have no readable entry.
         next = entries.last().map_or(end, |entry| entry.seq) + 1;
         for entry in entries {
-            // A message belongs to the first join after it.
+            // A message belongs to the first join after it. `joined_seq` is the position of a
+            // system message, so no user's message has the same one.
             if is_exported(&entry)
                 && let Some((_, at_ms)) = joins.range_mut(entry.seq..).next()
             {
@@ -68,12 +69,15 @@ pub(super) async fn add_bans(admin: &Api, group: &mut Conversation) -> Result<()
     loop {
         let page = admin.call(request.clone()).await?;
         for ban in page.bans {
-            // Only a room can mute a user who is no member.
+            // The list has only users who are no members. `removed` is false if the user is only
+            // muted. An import can mute such a user only in a room.
             let ends = match group.kind {
                 Kind::Room if !ban.removed => &mut group.muted_until_ms,
                 _ => &mut group.banned_until_ms,
             };
-            // In other groups, the mute of a former member becomes a ban, which is stricter.
+            // In other groups, the mute of a former member becomes a ban, which is stricter. The
+            // time 0 means that the ban or the mute does not apply now, never that it is permanent.
+            // An import records the removal even then.
             ends.insert(ban.user_id, ban.banned_until_ms.max(ban.muted_until_ms));
         }
         request.page_token = page.next_page_token;

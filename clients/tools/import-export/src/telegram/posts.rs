@@ -63,6 +63,8 @@ pub(super) fn content(post: &Value, entry: &mut Entry<'_>) -> v1::Content {
     }
 
     let mut content = words.content;
+
+    // These fields become attributes of the same name, so that the import does not lose them.
     for field in [
         "forwarded_from",
         "saved_from",

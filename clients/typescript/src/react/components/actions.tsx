@@ -94,6 +94,7 @@ export function commandsOf(item: TimelineItem, source: CommandSource): MessageCo
   const { seq, text, pinned } = item;
   const when = <Command,>(isAllowed: unknown, command: Command) => (isAllowed ? command : undefined);
   const open = (kind: MessageDialog["kind"]) => () => source.openDialog({ kind, item });
+  // A page without HTTPS has no `navigator.clipboard`.
   const copy = when(text && navigator.clipboard, () => attempt(navigator.clipboard.writeText(text)));
   if (item.partial) {
     return { jumpTo, copy, stop: when(item.partial.state === "streaming", () => source.stop(item.id)) };
@@ -195,7 +196,8 @@ function MessageDialogView({ kind, item, source }: MessageDialog & { source: Com
       />
     );
   }
-  // The remaining kind is `delete`. To hide a message is to delete it only for this user.
+  // The remaining kind is `delete`. To hide a message is to delete it only for this user. Only a sent item
+  // has that command, so `seq` is set.
   const may = source.permissions.message(item);
 
   const choice = (label: string, change: () => Promise<unknown>) => (

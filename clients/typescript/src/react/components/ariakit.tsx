@@ -58,7 +58,7 @@ export function Dialog({ title, onClose, className = "", children }: DialogProps
   );
 }
 
-/** Ties an overlay to a button that Ariakit has not rendered, and returns the props that both kinds share. */
+/** Ties an overlay to a button that Ariakit has not rendered, and returns the props of popovers and menus. */
 function useAnchor(store: Ariakit.PopoverStore, anchor: HTMLElement, label: string, onClose: () => void) {
   const { texts } = useEnvironment();
   const portalElement = useLayer(anchor, onClose);
@@ -109,6 +109,7 @@ export function Menu({ anchor, label, items, onClose }: MenuProps) {
           key={label}
           aria-label={label}
           data-danger={danger}
+          // `onClick` closes the menu itself, after it has moved the focus.
           hideOnClick={false}
           onClick={() => {
             // A dialog that the item opens returns the focus to where it is now.
@@ -130,6 +131,7 @@ export function Tabs({ tabs }: { tabs: Record<string, false | [label: string, co
   const { texts } = useEnvironment();
   const prefix = useId();
   const [chosen, setChosen] = useState<string | null>();
+  // Ariakit uses the ids in the DOM, so the prefix keeps those of two tab lists apart.
   const shown = Object.entries(tabs).flatMap(([id, tab]) => (tab ? [[prefix + id, ...tab] as const] : []));
   if (!shown.length) return <p className="carillon-note">{texts.error({ reason: "NOT_ALLOWED" })}</p>;
   const [selectedId, , content] = shown.find(([id]) => id === chosen) ?? shown[0]!;

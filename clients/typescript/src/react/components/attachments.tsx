@@ -1,6 +1,8 @@
 // Shows the content of a message: its attachments and its text. Forwarded messages and reposts contain
 // further contents, so `ContentView` is recursive. Senders choose all of this data, so links pass `safeLink`,
 // and labels pass `shorten`. An attachment's fallback is its text for clients that cannot show it.
+//
+// The recursion ends because the cluster allows 3 levels of forwards, and `RepostView` cuts nested reposts.
 import { createContext, useContext, useState, type ReactNode } from "react";
 import type { TimelineItem } from "../../api.ts";
 import type { Attachment, Content, ForwardedMessage, Media, Repost } from "../../contract.ts";
@@ -49,6 +51,7 @@ export function ContentView({ item, content, place }: ContentProps) {
   const view = useContext(ViewerContext);
   const groups: (Picture[] | { node: ReactNode })[] = [];
   for (const [index, attachment] of (content.attachments ?? []).entries()) {
+    // The app's own rendering. Only `undefined` selects the standard one, so `null` hides the attachment.
     const custom = renderAttachment?.(attachment, item);
     const { image, fallback } = attachment;
     if (image && custom === undefined) {

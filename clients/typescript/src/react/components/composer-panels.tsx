@@ -23,6 +23,7 @@ export function Denial({ id, sendDenied = "not_member", mutedUntilMs }: Permissi
     read_only: threadRoot(id) ? texts.deniedReplies : texts.deniedReadOnly,
     muted: texts.deniedMuted(mutedUntilMs ? formats.dateTime(mutedUntilMs) : ""),
     blocked: texts.deniedBlocked,
+    // The app lets only its backend send messages, or begin a conversation of this kind.
     reserved: texts.error({ reason: "NOT_ALLOWED" }),
   };
   return (
@@ -73,6 +74,7 @@ function Quote({ timeline, seq, isEdit }: TargetQuoteProps) {
 interface FileListProps {
   files: File[];
   onChange(files: File[]): void;
+  /** Sends pictures and videos unchanged, as plain files. They then keep their metadata. */
   asFiles: boolean;
   onAsFiles(asFiles: boolean): void;
 }
@@ -119,8 +121,10 @@ function Preview({ file }: { file: File }) {
 }
 
 interface SuggestionListProps {
+  /** The DOM id of the list. The field names the active option as `${id}-${index}`. */
   id: string;
   users: Suggestion[];
+  /** One of the objects in `users`: it is compared by identity. */
   active: Suggestion;
   onPick(user: Suggestion): void;
 }

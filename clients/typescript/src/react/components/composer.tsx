@@ -74,6 +74,7 @@ export function Composer(props: ComposerProps) {
   const { chat, texts } = useEnvironment();
   const { timeline, className = "" } = props;
   const permissions = usePermissions(chat, timeline.id);
+  // The key discards the editor's state when the conversation changes.
   return (
     <div key={timeline.id} className={`carillon carillon-composer ${className}`} dir={texts.dir}>
       {permissions.send ? (
@@ -111,6 +112,7 @@ function Editor(props: EditorProps) {
           hidden
           onChange={({ target: input }) => {
             addFiles(input.files ?? []);
+            // Otherwise choosing the same file again would cause no event.
             input.value = "";
           }}
         />
@@ -343,6 +345,7 @@ function useLimits(timeline: LiveTimeline, { text, files, editing, setError }: M
     (!editing && slowSeconds > 0 && texts.slowMode(formats.countdown(slowSeconds)));
   const hasAttachments = editing ? editing.content.attachments?.length : files.length;
   const canSend = Boolean(text.trim() || hasAttachments) && !obstacle;
+  // `schedule` passes only the text and the reply, so it would lose files.
   const canSchedule = canSend && !editing && !files.length && allows("ScheduleMessage");
   return { canAttach, canSend, canSchedule, obstacle, slowSeconds };
 }
@@ -486,6 +489,8 @@ function useSending({ timeline, onSent, onTargetEnd }: EditorProps, inputs: Send
   async function send(previous: Promise<void>) {
     clear();
     try {
+      // `text`, `files` and `replyTo` are still those of this render, from before `clear`. `previous` never
+      // rejects, because `submit` catches its error.
       const [content] = await Promise.all([prepareText(), previous]);
       if (files.length) await sendFiles(chat, id, files, { content, replyTo, asFiles });
       else setLastSentId(await timeline.send(content, { replyTo }));

@@ -55,6 +55,8 @@ export function ChatProvider(props: ChatProviderProps) {
     ...rest
   } = props;
 
+  // With a given `chat` these options are unused. A hook must run in each render, so it then gets
+  // `undefined`.
   const { loading, renderError, ...options } = rest as Opening;
   const opened = useOpenChat(props.chat ? undefined : options);
   const chat = props.chat ?? opened.chat;

@@ -33,6 +33,8 @@ export interface ConversationViewProps {
  */
 export function ConversationView(props: ConversationViewProps) {
   const { chat } = useEnvironment();
+
+  // The timeline has the full id, also for a short form such as `@bob`.
   const id = useMemo(() => chat.timeline(props.id).id, [chat, props.id]);
   // The key is the parent, so that opening a thread keeps the parent's scroll position and composer.
   return <WithThread key={parentOf(id)} {...props} id={id} />;
@@ -44,6 +46,8 @@ function usePlace({ id, around }: ConversationViewProps) {
   // to the thread if `id` names one, and otherwise to the parent.
   const given = { id, around, openId: id, threadAround: threadRoot(id) && around };
   const [place, setPlace] = useState({ ...given, parentAround: threadRoot(id) ? undefined : around });
+
+  // State that is set during rendering makes React render again at once, so the old place never shows.
   if (place.id !== id || place.around !== around) {
     // The parent keeps its position while a thread opens or closes. A new id that is no thread, and has no
     // `around`, means that it closes.

@@ -70,10 +70,12 @@ export function EmojiSearch({ onPick }: EmojiPickerProps) {
   // 0 is the default yellow, and 1 to 5 are `TONES`. The choice lasts until the page closes.
   const [tone = 0, setTone] = useKept<number>("skin tone");
   const isChinese = texts.locale?.startsWith("zh") ?? false;
+  // A failed import stores its error in `emojis`, which shows the text for being offline.
   useEffect(() => void loadEmoji(isChinese).then(setEmojis, setEmojis), [isChinese]);
   if (!Array.isArray(emojis))
     return <p className="carillon-empty">{emojis ? texts.offline : texts.loading}</p>;
 
+  // `index` is the group's number in the data, which each emoji has as its `category`.
   const categories = GROUPS.map((index, place) => ({ index, label: texts.emojiGroups[place] ?? "" }));
   // The library requires names for the tones. Only its own selector shows them, and the button below replaces
   // it.

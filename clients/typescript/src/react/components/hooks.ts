@@ -59,7 +59,8 @@ export function useLibrary<Module>(source: Library<Module>, isNeeded: boolean): 
 
 /**
  * The URL of a picture that another user has named. A foreign host would learn the reader's IP address, so
- * there is no URL without `isWanted`, and `foreignHost` names the host.
+ * there is no URL without `isWanted`, and `foreignHost` names the host. `isWanted` means that the
+ * reader has asked for the picture. Uploads and the app's `mediaHosts` are not foreign.
  */
 export function usePictureUrl(address: string | undefined, isWanted = false) {
   const { chat, mediaHosts } = useEnvironment();
@@ -82,6 +83,7 @@ export const isTouchScreen = () => globalThis.matchMedia?.("(pointer: coarse)").
 
 /** Takes the Escape key if `actionAt` returns an action. Else the key would close the app's dialog, too. */
 export function useEscape(actionAt: (focused: Node) => (() => void) | undefined) {
+  // The effect runs after each render, so the listener always calls the newest `actionAt`.
   useEffect(() => {
     function onKeyDown(event: KeyboardEvent) {
       if (event.key !== "Escape" || event.isComposing) return;

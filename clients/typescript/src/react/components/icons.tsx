@@ -66,7 +66,7 @@ export function IconButton(props: IconProps & { label: string } & ComponentProps
   );
 }
 
-/** A sign with a name for screen readers. */
+/** An icon or emoji that carries meaning. Screen readers read `label` instead of its children. */
 export function Sign({ label, ...span }: { label: string } & ComponentProps<"span">) {
   return <span role="img" aria-label={label} title={label} {...span} />;
 }

@@ -28,7 +28,10 @@ export const MARKDOWN = library(() => import("./markdown.ts"));
 /** A cheap test for whether the parser is worth loading. */
 export const hasMarks = (text: string) => /~~|\|\||[*_`]|^> /m.test(text);
 
-/** Office programs copy a picture of the text beside the text. A copied picture may come with its address. */
+/**
+ * Whether a paste is text although it has a picture. Office programs copy a picture of the text beside the
+ * text. A copied picture may come with its address as text, but its HTML then has an `<img>`.
+ */
 export const isCopiedText = (data: DataTransfer) =>
   data.types.includes("text/rtf") ||
   (data.types.includes("text/plain") &&
@@ -108,6 +111,7 @@ export function useSuggestions(timeline: LiveTimeline, beforeCaret: string, mayL
   const chat = useChat();
   const start = mentionStarts(beforeCaret).at(-1);
   const word = start === undefined ? undefined : NAME.exec(beforeCaret.slice(start + 1))?.[0];
+  // A thread has the members of its parent. Without an id, `useMembers` reads nothing.
   const id = word !== undefined && mayListMembers ? parentOf(timeline.id) : undefined;
   // The first page answers at once in a small group, and the cluster searches a large one.
   const first = useMembers(chat, id);

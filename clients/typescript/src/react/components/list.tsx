@@ -24,6 +24,7 @@ import { Boundary, EmptyState } from "./parts.tsx";
 import { deletionText, useSystemText } from "./system.ts";
 import { useSummary } from "./text.tsx";
 
+/** An estimate for rows that are not rendered yet. The virtualizer measures the others. */
 const ROW_HEIGHT_PX = 66;
 /** The next rows load when the screen is this near to the end of the window. */
 const PRELOAD_ROWS = 20;
@@ -50,6 +51,7 @@ export function ConversationListView({
 }: ConversationListViewProps) {
   const { chat, texts } = useEnvironment();
   const { rows: listed, loading, hasMore, loadMore } = useConversations(chat, { archived });
+  // `rows` has each nested thread below its parent, so its order differs from that of `listed`.
   const { rows, nestedIds } = useMemo(() => nestThreads(listed), [listed]);
   const scroller = useRef<HTMLDivElement>(null);
   const activeElementId = useId();
@@ -152,6 +154,7 @@ function NoRows({ loading, archived }: { loading: boolean; archived: boolean | u
  */
 function useSteadyRows(virtualizer: Virtualizer<HTMLDivElement, Element>, rows: readonly ConversationRow[]) {
   const visible = virtualizer.getVirtualItems();
+  // 0 means that the pointer is outside of the list. The anchor is then the first row on the screen.
   const pointerY = useRef(0);
   const shown = useRef({ rows, visible });
   useLayoutEffect(() => {

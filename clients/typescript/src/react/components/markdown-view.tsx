@@ -6,7 +6,7 @@ import { Lexer, Marked, type MarkedToken, type Token, type Tokens } from "marked
 import { createElement, Fragment, memo, type ReactNode } from "react";
 import { cut, limitClusters, safeLink } from "./markup.ts";
 
-/** Deeper parts show their marks. */
+/** Maximum nesting of elements. Deeper parts show as their source text, with the Markdown marks. */
 const DEPTH_MAX = 16;
 /** The parser fills each short row with empty cells, so a small text could make millions. */
 const COLUMNS_MAX = 30;

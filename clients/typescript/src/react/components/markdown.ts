@@ -26,6 +26,7 @@ const CONTEXT_LENGTH_MAX = 16;
 /** A fenced block of code. The groups are the opening with its language, the language, and the code. */
 const BLOCK = new RegExp(`^(${FENCE}(?:(\\w{0,64})\\n)?)([^\`][^]*?)\\n?${FENCE}$`);
 
+// A private instance keeps the extension for `||spoilers||` out of the application's own use of `marked`.
 const { defaults } = new Marked({
   extensions: [
     {
@@ -69,6 +70,7 @@ function stylesOf(tokens: Token[], text: string, offset: number): TextStyle[] {
     const [, opening, code_language = "", code] = BLOCK.exec(raw) ?? [];
     if (code) return [{ start: offset + at + opening!.length, length: code.length, code_language }];
 
+    // Markdown has more marks than readers hide, such as `__` for bold. Those give no style.
     const mark = MARKS[emphasis]!.find(one => raw.startsWith(one));
     if (!mark) return [];
     const inner = raw.slice(mark.length, -mark.length);

@@ -3,7 +3,7 @@
 // A message's text stays as it was typed, and a style names a range of it in UTF-16 code units. `**hi**` has
 // the style bold from 2, with length 2. The composer calls `toContent` and `applyEdit`. Readers call
 // `withoutMarks`, which turns it into "hi" and moves the style. Senders choose texts and styles, so the
-// limits here bound the work.
+// limits here bound the work. The contract is the cluster's protobuf API.
 import type { Content, Emphasis, TextStyle } from "../../contract.ts";
 import type { Texts } from "./texts.ts";
 
@@ -71,6 +71,7 @@ export function toContent(text: string, marked: TextStyle[], users: readonly Men
     return user ? [{ start, length: user.name.length + 1, user_id: user.id }] : [];
   });
   // The cluster rejects a message beyond these limits, so further styles and mentions stay plain text.
+  // Each mention is a style, too, so the marks leave space for the maximum of mentions.
   const styles = [...marked.slice(0, STYLES_MAX - MENTIONS_MAX), ...mentions.slice(0, MENTIONS_MAX)];
   return { text, styles, mentioned_user_ids: mentionedIn(styles) };
 }
@@ -108,6 +109,7 @@ export function applyEdit(before: Content, edited: Content): Content {
     return last > first ? [{ ...style, start: first, length: last - first }] : [];
   });
 
+  // `edited` finds the unchanged mentions again. The old one wins, because a name may fit several users.
   const isNew = ({ start, user_id }: TextStyle) =>
     !user_id || !styles.some(style => style.user_id && style.start === start);
   styles.push(...(edited.styles ?? []).filter(isNew));

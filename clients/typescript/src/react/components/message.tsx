@@ -224,6 +224,7 @@ function Replies({ item: { thread }, commands }: MessageActionsProps) {
   const { texts, formats } = useEnvironment();
   const { showThread, replyInThread, hasComments, reply } = commands;
   // Comments are the only way for the readers of a channel to write, so each message offers them.
+  // `showThread` is set only once there are replies, and `reply` only for a user who may answer directly.
   const open = showThread ?? (hasComments && !reply ? replyInThread : undefined);
   if (!open) return null;
   const { replyCount = 0, lastReplyAtMs = 0, replierIds = [] } = thread ?? {};

@@ -65,6 +65,7 @@ export function useDistinctNames(users: readonly { id: string | undefined; name:
   const reserved = useMemo(() => [texts.you, texts.moderator].map(looksOf), [texts]);
   useEffect(() => named.forEach(({ id, looks }) => id && seen.add(id, looks)), [seen, named]);
   function label({ id, name, looks }: (typeof named)[number]) {
+    // A name that equals its id already shows the id.
     const needsId =
       id && name !== id && (seen.isShared(id, looks) || reserved.includes(looks) || DECEPTIVE.test(name));
     return needsId ? `${startOf(name.replace(/\p{DI}/gu, "")).trim()} (@${id})` : name;

@@ -35,7 +35,7 @@ export interface PopoverProps extends Closable {
 
 export interface MenuItem {
   label: string;
-  /** The path of an `Icon`. */
+  /** The SVG path of an `Icon`. */
   path?: string;
   danger?: boolean;
   onSelect: () => void;

@@ -1,6 +1,8 @@
 // The pictures in a message. A tile first shows the thumbnail, a tiny picture inside the message, and then
 // loads the file. A picture of a foreign host loads only after a click, because that host would learn the
 // reader's IP address.
+//
+// A host is foreign if the address is an HTTP URL, and the app does not list the host in `mediaHosts`.
 import { useState, type CSSProperties } from "react";
 import type { Image, Media } from "../../contract.ts";
 import { useEnvironment } from "./context.tsx";
@@ -8,6 +10,7 @@ import { useKept, usePictureUrl } from "./hooks.ts";
 import { Icon, ICONS } from "./icons.tsx";
 import { shorten } from "./markup.ts";
 
+/** The bounds of each side of a box. The minimum wins over the proportions of a small or narrow picture. */
 const SIDE_PX_MIN = 64;
 const SIDE_PX_MAX = 320;
 
@@ -38,6 +41,7 @@ export function useConsent(address: string | undefined) {
   const { texts } = useEnvironment();
   // The consent outlives the tile, so that scrolling away and back does not ask again.
   const [allowed, allow] = useKept<string>(`picture ${address}`);
+  // The state is the address and no flag, so a tile that gets another address does not inherit the consent.
   const { url, foreignHost } = usePictureUrl(address, allowed === address);
   const button = foreignHost !== undefined && (
     <button type="button" className="carillon-consent" onClick={() => allow(address)}>

@@ -79,6 +79,7 @@ export function Player({ kind, place, itemId, media, poster, style, fallback }: 
   const dock = useContext(DockContext);
   const box = useRef<HTMLDivElement>(null);
   const [element, setElement] = useState<HTMLMediaElement>();
+  // `useKept` outlives this component, so the position is still there when the message returns.
   const [pausedSeconds = 0, setPausedSeconds] = useKept<number>(`player ${place}`);
   // The effect below must not restart when `media` changes, but its cleanup needs the newest one.
   const latest = useRef(media);

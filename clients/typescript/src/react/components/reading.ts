@@ -19,6 +19,7 @@ export function useFirstUnread({ items, row, readSeq, loading, hasOlder }: LiveT
   // The read position is kept from the start, so that the marker stays while the user reads. `Infinity`: no
   // marker.
   const [readAtStart, setReadAtStart] = useState<number>();
+  // React repeats a render that sets state before it paints, so the first frame already has the marker.
   if (readAtStart === undefined && row && !loading) {
     // Sending marks nothing as read, so pages of own messages may lie before the first unread one. If the
     // window has all unread messages and starts with an own one, nothing before it is unread.
@@ -27,6 +28,7 @@ export function useFirstUnread({ items, row, readSeq, loading, hasOlder }: LiveT
     setReadAtStart(row.unread ? Math.max(readSeq, ownSeq ?? 0) : Infinity);
   }
   const nextSeq = (readAtStart ?? Infinity) + 1;
+  // An item without a `seq` is not sent yet. A deleted message can still carry the marker.
   const isUnread = ({ seq = 0, own, kind }: TimelineItem) => seq >= nextSeq && !own && kind !== "system";
   const unloadedSeq = hasOlder && (items[0]?.seq ?? 0) > nextSeq ? nextSeq : undefined;
   const restart = useCallback(() => setReadAtStart(undefined), []);
@@ -83,16 +85,18 @@ export function useMarkRead(
   onError: (error: Error) => void,
 ) {
   // Opening ends a mark as unread. A mark that the user sets afterwards stays.
+  // `wasMarked`: the mark from the time of opening still exists. It is undefined until the row has loaded.
   const [wasMarked, setWasMarked] = useState<boolean>();
   const isMarked = row?.summary.state?.marked_unread ?? false;
   if (row && (wasMarked === undefined || (wasMarked && !isMarked))) setWasMarked(isMarked);
-  // A mention in a post marks a thread that may have no message to see.
+  // A mention in a post marks a thread that may have no message to see. Only a thread's row has a `root`.
   const isEmptyThread = Boolean(row?.root) && !loading && !items.length;
   // Ending a mark needs a call also if all messages are read already.
   const isDue = row !== undefined && (wasMarked ? seenSeq > 0 || isEmptyThread : seenSeq > readSeq);
   const seen = useRef(seenSeq);
   useEffect(() => void (seen.current = seenSeq));
   // The timer does not restart for each message, or a busy conversation would never count as read.
+  // `readSeq` does restart it: newer messages may keep `isDue` true after a call, and need another one.
   useEffect(() => {
     if (!isDue) return;
     const timer = setTimeout(() => hasFocus() && markRead(seen.current).catch(onError), READ_DELAY_MS);

@@ -15,6 +15,7 @@ import type { LiveTimeline } from "../views.ts";
 import { useMemory } from "./hooks.ts";
 import { useAttention, useFirstUnread } from "./reading.ts";
 
+/** The estimate for an item that is not measured yet. */
 const ITEM_HEIGHT_PX = 48;
 /** Space for the typing line below the last message. */
 const PADDING_PX = 24;
@@ -69,6 +70,7 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
   );
   const [moving, setMoving] = useState(false);
   const [highlightedSeq, setHighlightedSeq] = useState(around);
+  // An empty timeline never reaches its target, so the target does not count there.
   const settled = !loading && !moving && !(target && items.length);
   const virtualizer = useItemVirtualizer(timeline, scroller, target, keptId);
   const scroll = { timeline, latest, scroller, virtualizer, following, target, setTarget, moving, settled };
@@ -88,6 +90,7 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
 
   useFollowing(scroll, begun);
   // In a busy room, new messages would push what the user reads out of the window within a second.
+  // `keep` holds that message in the window.
   useEffect(() => timeline.keep(following.current || !settled ? undefined : items[startIndex]?.seq));
   useRememberedPlace(scroll, left);
   const isWatching = useReturnToUnread(scroll, unread);
@@ -285,6 +288,7 @@ function useFollowing(scroll: Scroll, begun: RefObject<Target | undefined>) {
 
   useLayoutEffect(() => {
     if (!following.current) return;
+    // The scroll's position is known only after the call. Until then, 0 makes each event count as its own.
     const started = (ownScroll.current = { topPx: 0 });
     virtualizer.scrollToEnd({
       onSettled: () => ownScroll.current === started && (ownScroll.current = undefined),

@@ -23,6 +23,7 @@ export function useNameList(userIds: readonly string[]): string {
 /** Returns the sentence for a system message, or "" without one. */
 export function useSystemText(system: SystemMessage | undefined, actorId: string): string {
   const { texts } = useEnvironment();
+  // Hooks must run in each render, so they come before the returns.
   const userIds = system ? affectedUsers(system) : [];
   const actor = useNameList(system && actorId ? [actorId] : []);
   const users = useNameList(userIds);
@@ -31,6 +32,7 @@ export function useSystemText(system: SystemMessage | undefined, actorId: string
   // A group that hides its members leaves out all ids.
   const isAboutMembers = system.members_added ?? system.members_removed ?? system.muted;
   if (isAboutMembers && !userIds.length) return texts.changed;
+  // Without an actor, only these changes are attributed to a moderator. Other texts get "".
   const moderates = system.members_removed ?? system.muted ?? system.role_changed ?? system.deleted;
   return describe(system, texts, actor || (moderates ? texts.moderator : ""), users, isOwnChange);
 }

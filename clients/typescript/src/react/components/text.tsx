@@ -120,6 +120,8 @@ const kindOf = (span: Span) =>
 function renderRange(text: string, from: number, to: number, spans: Span[]): ReactNode[] {
   const nodes: ReactNode[] = [];
   let position = from;
+  // Each round sorts all spans, so the time grows with their square. The contract allows 500 styles, and
+  // `findLists` stops at 100 items.
   for (;;) {
     // The span that starts first, and of those the longest, becomes an element. The others are cut to its
     // range inside of it, and continue after it. Bold 0-5 and italic 3-8 give bold(0-3, italic(3-5)),

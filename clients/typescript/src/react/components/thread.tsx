@@ -30,6 +30,8 @@ export function ThreadFrame({ autoFocus, onClose, children }: PanelProps) {
   const { texts } = useEnvironment();
   const panel = useRef<HTMLElement>(null);
   useLayoutEffect(() => void (autoFocus && panel.current!.focus({ preventScroll: true })), []);
+  // Escape closes the panel only if the focus is in it, and no element in it needs the key. A dialog around
+  // the whole panel does not count.
   useEscape(focused => {
     const isInside = (node: Node | null) => panel.current?.contains(node);
     if (focused instanceof Element && isInside(focused) && !isInside(focused.closest(TAKES_ESCAPE)))

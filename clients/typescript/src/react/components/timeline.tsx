@@ -159,13 +159,14 @@ function Entry({ timeline, scrolling, source, index }: PartProps & { source: Com
   const { firstUnread } = scrolling;
 
   const [item, previous] = [items[index]!, items[index - 1]];
-  // The first loaded item gets a date only at the conversation's start. An older page could take it away
-  // again.
+  // The first loaded item gets a date only at the conversation's start. Elsewhere an older page could bring
+  // an item of the same day, and the date would vanish again.
   const startsDay = previous ? daysBetween(previous.sentAtMs, item.sentAtMs) > 0 : !hasOlder;
   const continuesRun =
     previous?.sender === item.sender &&
     previous.kind !== "system" &&
     item.sentAtMs - previous.sentAtMs <= RUN_GAP_MS_MAX;
+  // An unsent item has no `seq`, so no receipt covers it.
   const readers = item.own ? receipts.filter(({ read_seq = 0 }) => read_seq >= (item.seq ?? Infinity)) : [];
   return (
     <>
@@ -241,6 +242,7 @@ const KnownNames = memo(function KnownNames({ groupId }: { groupId: string | und
 function Announcement({ timeline: { items, loading, hasNewer } }: { timeline: LiveTimeline }) {
   const newest = hasNewer ? undefined : items.findLast(item => item.seq !== undefined);
   const [seqAtStart, setSeqAtStart] = useState<number>();
+  // The baseline is the newest message when the window first reaches the end. Older ones are not announced.
   if (seqAtStart === undefined && !loading && !hasNewer) setSeqAtStart(newest?.seq ?? 0);
   const name = useDistinctName(newest?.sender, newest?.senderName ?? "");
   const summary = useSummary(newest?.content);

@@ -88,6 +88,8 @@ pub(super) fn check_boundary_change(
     change: Boundary,
 ) -> Result<(), RoleError> {
     let begins = change == Boundary::Added;
+    // The slots at which the source's shards begin. A demoted cluster has none, so it may change
+    // nothing.
     let wanted = state.standby.as_ref().and_then(Standby::first_slots);
     if !state.is_read_only() || wanted.is_some_and(|wanted| wanted.contains(&slot) == begins) {
         return Ok(());
@@ -109,6 +111,7 @@ fn may_advance(
         (Promoting { .. } | StandbyStep::Restored, ..) => false,
         // Any other step may find that it cannot continue without a new backup.
         (_, AwaitingBackup { .. }, None) => true,
+        // The position is that of the backup which the standby will load.
         (AwaitingBackup { .. } | Staging { .. }, Clearing { .. }, Some(_)) => true,
         // Each shard of the backup must fit into one shard of the standby, so merges come first.
         (Clearing { .. }, Loading { .. }, None) => state.fits_source(),
@@ -234,6 +237,7 @@ pub(super) fn promote(state: &mut MetaState, Promote { mode, at }: Promote) -> U
     }
 
     standby.promotion = mode;
+    // A restored cluster has nothing to replay and no final checkpoint, so it is never lossless.
     if standby.step == StandbyStep::Restored {
         standby.step = StandbyStep::Promoting { is_lossless: false };
         next_role_epoch(state, at);
@@ -297,6 +301,9 @@ pub(super) fn cancel_demotion(state: &mut MetaState, command: CancelDemotion) ->
     Ok(set_demotion_step(state, Some(step), at))
 }
 
+/// Moves a demotion to its next step. It runs `Stopping`, `Archiving`, `Demoted`, and ends with
+/// `Replaced` once a standby has claimed the checkpoint. A cancelled one ends after `Resuming`. A
+/// cancellation also ends with `Replaced` if a standby's claim came first.
 pub(super) fn update_demotion(state: &mut MetaState, command: UpdateDemotion) -> Updated {
     use DemotionStep::{Archiving, Cancelling, Demoted, Fencing, Replaced, Resuming, Stopping};
     let current = state.demotion.as_ref().map(|demotion| &demotion.step);

@@ -101,7 +101,8 @@ fn check_alike(
     right: &ShardDescriptor,
 ) -> Result<(), MergeError> {
     let (shard_id, absorbed_shard_id) = (left.shard_id, right.shard_id);
-    // A standby cannot replay without the merge of its source.
+    // A placement rule may isolate slots in a shard of their own. The reason `Source` overrides
+    // that: a standby replays the log of its source cluster, and must repeat each of its merges.
     if reason != MergeReason::Source && state.rules.separate(left.slots, right.slots) {
         return Err(MergeError::SeparatedByRule {
             shard_id,
@@ -187,6 +188,7 @@ pub(super) fn cancel(
     match state.merge(merge_id).map(|merge| merge.step) {
         Some(MergeStep::Colocating) => finish_cancel(state, FinishMergeCancel { merge_id, at }),
         Some(MergeStep::Preparing) => advance(state, merge_id, MergeStep::RollingBack, at),
+        // The left shard may already have absorbed the right one in its own log.
         Some(MergeStep::Committing) => Err(MergeError::AlreadyCommitting { merge_id }.into()),
         Some(MergeStep::RollingBack) | None => Ok(state.updated(false)),
     }
@@ -205,6 +207,7 @@ pub(super) fn finish_cancel(
         step => return Err(MergeError::WrongStep { merge_id, step }.into()),
     }
     state.merges.remove(&merge.shard_id);
+    // The controller pauses from this time on, before it starts another merge.
     state.merge_cancelled_at = at;
     state.record(
         at,
@@ -249,7 +252,8 @@ pub(super) fn finish(
     // shards.
     let is_adopted = merge.reason == MergeReason::Source && state.adopts_source_shards();
     if merge.reason == MergeReason::Requested || is_adopted {
-        // Lower the minimum, so that the cluster does not split a shard to reach it again.
+        // Lower the minimum, so that the cluster does not split a shard to reach it again. The
+        // count leaves out the shards that exist only because a rule isolates slots.
         let remaining = state.shards_counted().max(1);
         state.settings.shards_min = state.settings.shards_min.min(remaining);
     }

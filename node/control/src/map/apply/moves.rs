@@ -2,10 +2,11 @@
 //!
 //! These commands only record the progress in the meta group; the controller changes the shard's
 //! Raft group. `config` identifies the members of that group by a log position. The map's **epoch**
-//! rises when a move starts or ends, and `start` rejects a move that was planned for another one.
+//! rises when a move starts or ends, and `start` rejects a move that was planned in another epoch.
 //!
-//! It passes the steps `CatchingUp` and `ChangingVoters`, and the map shows the new replicas only at its end.
-//! Only a move that is catching up can be cancelled. Each command is safe to repeat.
+//! A move passes the steps `CatchingUp` and `ChangingVoters`, and the map shows the new replicas
+//! only at its end. Only a move that is catching up can be cancelled: later, the group may have the
+//! new voters already. Each command is safe to repeat.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +32,8 @@ pub(super) fn start(
     let shard_id = command.shard_id;
     if let Some(running) = state.moves.get(&shard_id) {
         let node = |replica: Option<Replica>| replica.map(|replica| replica.node_id);
-        // A repeated command finds its move running.
+        // A repeated command finds its move running. This precedes the check of the epoch, which
+        // the first command has raised.
         if running.is_active()
             && (node(running.add), node(running.remove)) == (command.to, command.from)
         {
@@ -137,7 +139,8 @@ fn check_nodes(
     let expected = state.settings.replication_factor;
     // A move may change the number of replicas only towards the replication factor. The exception
     // is a standby, which may drop an unreachable replica for a merge that it needs to replay
-    // further.
+    // further. A standby is a read-only cluster that replays the log of another one. The shard
+    // keeps a majority of the replication factor.
     let possible = match (command.to, command.from) {
         (Some(_), Some(_)) => true,
         (Some(_), None) => replicas < expected,
@@ -331,7 +334,7 @@ pub(super) fn set_preferred_leaders(
     Ok(state.updated(changed))
 }
 
-/// Sets the preferred leader, and puts its replica first.
+/// Sets the preferred leader, and puts its replica first, as `ShardDescriptor` requires.
 fn set_preferred_leader(shard: &mut ShardDescriptor, node_id: NodeId) {
     shard.preferred_leader = node_id;
     shard

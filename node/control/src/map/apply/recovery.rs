@@ -36,6 +36,7 @@ impl MetaState {
         let absorbed = committing.and_then(|merge| self.map.shard(merge.absorbed_shard_id));
         // The survivor has applied a running split, or a merge that is being committed. The map
         // follows when that finishes, so no shard is removed now.
+        // `split.slot` is the first slot of the new shard.
         if split.is_some_and(|split| split.slot.0 - 1 == last.0)
             || absorbed.is_some_and(|absorbed| absorbed.slots.last == last)
         {
@@ -65,6 +66,8 @@ impl MetaState {
     }
 
     /// Removes the right neighbour of a shard from the map, and gives the shard its slots.
+    /// The shards are sorted by slot. The caller passes the neighbours from left to right, so the
+    /// previous shard is always the recovered one.
     fn take_back(&mut self, neighbour: ShardId, survivor: NodeId) {
         let shards = &mut self.map.shards;
         let index = shards.iter().position(|of| of.shard_id == neighbour);
@@ -77,6 +80,8 @@ impl MetaState {
     }
 
     /// Records lost nodes whose disks may have writes that the recovered cluster lacks.
+    /// They may have the only copy of acknowledged data. So they delete no replica, and only an
+    /// operator returns them to service.
     fn leave_out(&mut self, lost: impl Iterator<Item = NodeId>) {
         let registered = lost.filter(|node| self.node_states.contains_key(node));
         self.left_out.extend(registered);
@@ -116,6 +121,7 @@ pub(super) fn recover(
             MergeStep::Colocating | MergeStep::RollingBack => false,
         };
         if must_wait {
+            // This returns the error that names the merge.
             state.check_not_merging(shard_id)?;
         }
     }
@@ -244,6 +250,7 @@ pub(super) fn record_rewind(
     }
     for node in &lost {
         if !state.is_lost(*node) {
+            // `true` marks the change as forced in its event.
             state.put_node_state(*node, NodeState::Lost, true, at);
         }
     }

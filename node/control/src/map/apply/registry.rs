@@ -2,7 +2,9 @@
 //!
 //! A node's **identity** is a random text on its disk, so a node with a new disk joins under a new
 //! id. The cluster rebuilds the replicas of a **lost** node elsewhere. A **decommissioning** node
-//! hands its replicas over before its removal. Each change of a node raises the map's epoch.
+//! hands its replicas over before its removal. A **draining** node hands over only its clients and
+//! leaders, before a restart. Each change of a node raises the map's epoch, so that plans for the
+//! older map are rejected.
 
 use carillon_types::ids::{NodeId, TimestampMs};
 
@@ -144,7 +146,9 @@ pub(super) fn join(
         }));
     }
 
-    // The node that was registered at this address had another disk, which is lost.
+    // The node that was registered at this address had another disk, which is lost. `damage` says
+    // what was wrong with it, if that is known. The change is forced: the disk is gone whatever
+    // `lost_nodes_max` allows.
     let replaced = state.map.nodes.iter();
     let replaced = replaced.filter(|old| old.peer_address == node.peer_address);
     let replaced: Vec<NodeId> = replaced.map(|old| old.node_id).collect();

@@ -42,17 +42,19 @@ pub(super) fn update(
     check_zones(&settings.preferred_leader_zones)?;
     check_replication_factor(state, settings.replication_factor)?;
     check_rules(state, &rules)?;
+    // Each isolated slot needs further shards besides the minimum.
     check_shard_ids(state, settings.shards_min as usize + rules.added_shards())?;
 
     if (&settings, &rules, &manager) == (&state.settings, &state.rules, &state.manager) {
         return Ok(state.updated(false));
     }
     if settings.shards_min < state.settings.shards_min {
-        // Merges pause for a while after this time. An operator has asked for fewer shards, so the
-        // pause ends.
+        // This is the time of the last split for size or load, after which merges pause for a
+        // while. An operator has asked for fewer shards, so the pause ends.
         state.overfull_split_at = TimestampMs(0);
     }
     (state.settings, state.rules, state.manager) = (settings, rules, manager);
+    // A new factor changes which shards count as growing, and which as having lost a replica.
     state.update_replicas_reached();
     state.record(at, ClusterEventKind::ClusterSettingsChanged);
     state.next_epoch();

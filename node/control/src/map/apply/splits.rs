@@ -55,6 +55,8 @@ pub(super) fn start(
         return Err(SplitError::TooMany { max: SPLITS_MAX }.into());
     }
     let new_shard_id = state.next_shard_id;
+    // Message ids have 12 bits for the shard. So this limits the id, not the number of shards:
+    // the ids of merged shards count, too.
     if new_shard_id.0 > SHARDS_MAX {
         return Err(SplitError::TooManyShards { max: SHARDS_MAX }.into());
     }
@@ -121,11 +123,13 @@ pub(super) fn finish(
     shards[index].slots = before;
     shards.insert(index + 1, new.expect("as above"));
 
+    // A *standby* is a read-only cluster that replicates another one, its *source*.
     match split.reason {
         // A standby treats a split of its source like a requested one, unless a manager, such as
         // the Kubernetes operator, owns the number of shards.
         SplitReason::Source if !state.adopts_source_shards() => {}
         // Raise the minimum, so that the requested shard is not merged again for being small.
+        // The count includes the new shard, but not the shards that placement rules add.
         SplitReason::Requested | SplitReason::Source
             if state.settings.shards_min < state.shards_counted() =>
         {

@@ -7,6 +7,9 @@
 //! It then writes a **claim**, a file that tells the old cluster to stop. The **ledger** lists the
 //! erasures and bans that a restore must apply again. A **rewind** may lose acknowledged data, so
 //! it changes the **history generation**, which makes clients read everything again.
+//!
+//! The declarations define the binary form in that log, which nodes of two releases exchange. So
+//! the order and the types of released fields must not change.
 
 use carillon_codec::{Decode, Encode, Record};
 use carillon_types::ids::{NodeId, TimestampMs};

@@ -24,6 +24,8 @@ pub struct SetPreferredLeaders {
 }
 
 /// Starts a move of a replica.
+/// Without `from` it only adds a replica, and without `to` it only removes one. The new replica
+/// first catches up as a *learner*, which has no vote.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct StartMove {
     /// The shard.
@@ -188,7 +190,8 @@ pub struct RecoverShard {
     pub survivor: ReplicaId,
     /// The end of its log, for the event list.
     pub last: LogPosition,
-    /// Its last slot, if the map has another one.
+    /// The survivor's last slot, if it differs from the shard's in the map. The survivor has then
+    /// missed splits and still has their slots, so the recovery removes their shards from the map.
     pub other_last_slot: Option<Slot>,
     /// The proposer's clock.
     pub at: TimestampMs,

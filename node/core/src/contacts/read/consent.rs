@@ -28,7 +28,8 @@ pub fn admission(view: &impl ReadView, user: &UserId, actor: &UserId, default: W
         record.block_mode,
         can_add.includes(is_contact(record.state)),
     ) {
-        // The actor must not learn of the block, so it looks like an invitation.
+        // The actor must not learn of the block, so it looks like an invitation. The user never
+        // gets it.
         (Some(_), _) => Admission::Withhold,
         (None, true) => Admission::Add,
         (None, false) => Admission::Invite,
@@ -41,7 +42,8 @@ fn is_contact(state: ContactState) -> bool {
     matches!(state, ContactState::Contact | ContactState::RequestSent)
 }
 
-/// The number of groups from which on `actor` only invites a user who may be in `max` groups.
+/// The number of groups from which on `actor` can only invite `user`, and no longer add them. `max`
+/// is the number of groups that a user may be in.
 pub fn share_of_groups(view: &impl ReadView, user: &UserId, actor: &UserId, max: u32) -> u32 {
     // Reads of a user's large groups fail beyond this number. Other users must not cause that.
     let max = max.min(LARGE_GROUPS_MAX);
@@ -74,10 +76,12 @@ pub fn needs_consent(view: &impl ReadView, group: &ConversationId, user: &UserId
         && request().is_none_or(|request| request.rejected_until.is_some())
 }
 
-/// The users who block a user, in byte order; none if there are more than `limit`.
+/// The users who block a user, in byte order; none if there are more than `limit`. Their read
+/// positions are hidden from that user.
 pub fn blockers(view: &impl ReadView, user: &UserId, limit: usize) -> Option<Vec<UserId>> {
     let range = UserKeys::new(user).blockers().all();
     let blockers = range.select(view, limit.saturating_add(1), |entry| {
+        // The record of a removed block stays, so that a late copy of the block cannot return.
         entry.record().is_blocking.then(|| entry.id())
     });
     (blockers.len() <= limit).then_some(blockers)

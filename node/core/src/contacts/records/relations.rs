@@ -44,7 +44,8 @@ impl Side {
 /// [`Side`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct Relation {
-    /// The version of the last change.
+    /// The version of the last change. It is an id from the clock of the conversation's shard,
+    /// whose ids only grow. A change without a message takes an id, too.
     pub version: MessageId,
     /// Whether the user has sent or accepted a contact request. If both have, they are contacts.
     #[codec(default)]
@@ -53,15 +54,18 @@ pub struct Relation {
     #[codec(default)]
     pub blocks: [Option<BlockMode>; 2],
     /// A message has reached its recipient. Until then each message is a *first message*, which the
-    /// recipient's setting must allow. A message that a shadow block has hidden does not count.
+    /// recipient's setting must allow. A message that a shadow block has hidden does not count:
+    /// such a block accepts messages, but shows them only to their sender.
     pub is_open: bool,
     /// When the user last sent a contact request with a system message; none since an acceptance.
+    /// A request soon after it gets no system message, so that repeated requests cause no spam.
     #[codec(default)]
     pub announced_at: [Option<TimestampMs>; 2],
 }
 
 impl Relation {
     /// Whether each message must be checked against the relation.
+    /// The conversation's head keeps a copy of the result, as `is_guarded`.
     pub fn guards(&self) -> bool {
         !self.is_open || self.blocks.iter().any(Option::is_some)
     }

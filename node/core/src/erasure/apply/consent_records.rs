@@ -40,6 +40,7 @@ impl Apply for EraseConsentRecords {
 
 impl Apply for RecordErasure {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        // A backup reads this record, and names the time of the last erasure in its manifest.
         let key = SlotKeys(self.erasure.slot()).last_erasure();
         cx.save(view, &key, &self.erasure);
         Ok(())
@@ -73,6 +74,7 @@ fn erase_in_group(
     });
     if has_ended {
         let users = std::slice::from_ref(outsider);
+        // This also saves `head`. So the code below saves it only after its own change.
         invitations::end(view, cx, &keys, &mut head, Author::User(erased), users);
     }
 

@@ -128,7 +128,12 @@ fn erase_from_info(
     };
 
     let old_avatar = info.profile.avatar_url.clone();
+
+    // The terms are the words by which the name index finds a public group.
     let old_terms = public_group_terms(&info, &head);
+
+    // The change has only texts, so the rules stay the same. Only a new entry requires saving the
+    // head.
     change.apply_to(&mut info.name, &mut info.profile, &mut head.rules);
     let terms = public_group_terms(&info, &head);
     names::group_changed(view, cx, conversation, &old_terms, &terms);

@@ -100,6 +100,7 @@ pub fn messages_by_sender(
                 if senders.contains(&&sender) {
                     page.add_entry(sender, (conversation.clone(), seq), &entry.record());
                 } else if head.revision > Revision(0) {
+                    // A *revision* numbers each change of a message, such as a reaction.
                     // Without a revision, the conversation has no reaction.
                     page.add_reactions(view, &conversation, seq, &senders);
                 }

@@ -18,7 +18,8 @@ use crate::records::{ConversationInfo, FollowState, SupportRecord};
 use crate::text::Text;
 use crate::view::ReadView;
 
-/// The maximum number of an author's followers, and of requests, that one query reads.
+/// The maximum number of an author's followers, and of requests, that one query reads. They
+/// make 16 commands. A larger factor saves rounds, and makes each query longer.
 const FOLLOWERS_READ_MAX: usize = 16 * ERASED_FOLLOWERS_MAX;
 
 /// Finds the owners of at most `limit` consent records in a slot, each with one of `users` whom the
@@ -45,6 +46,7 @@ pub fn record_owners(
     };
 
     let requests = ConversationKeys::in_slot(slot, ConversationKeys::join_requests).all();
+    // A request has no inviters. Each kind below gets what the earlier ones leave of `limit`.
     let mut owners = requests.select(view, limit, |entry| in_group(entry.id(), &|_| false));
     let invitations = ConversationKeys::in_slot(slot, ConversationKeys::invitations).all();
     owners.extend(invitations.select(view, limit - owners.len(), |entry| {
@@ -85,6 +87,8 @@ pub fn record_owners(
 /// The first user of each batch of an author's followers and requests. One command removes
 /// [`ERASED_FOLLOWERS_MAX`] users from there on.
 fn follower_batches(view: &impl ReadView, author: &UserId) -> Vec<RecordOwner> {
+    // An author's posts are a conversation, whose members are the author and the followers. A
+    // request to follow is a request to join it.
     let posts = ConversationId::posts(author);
     let keys = ConversationKeys::new(&posts);
     let mut followers = keys.members().all().ids(view, FOLLOWERS_READ_MAX);

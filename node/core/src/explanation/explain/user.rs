@@ -7,6 +7,10 @@
 //! The *row* is the user's summary of the conversation. A *cursor* is the last inbox entry that a
 //! device has acknowledged, and a *target* is a device's push address. A step with `.today()`
 //! follows from the present settings, and is no stored fact.
+//!
+//! The ways follow from today's members. With `Inbox` the message goes to the user's inbox, and
+//! with `Timeline` a member reads it from the conversation. With `Visit` the user reads without
+//! notifications, in a room or as no member. With `Outside` the user does not get it.
 
 use crate::apply::{InboxPlace, inbox_place};
 use crate::explanation::{Cause, Explanation, Outcome, Question, Stage, Step, StoredMessage, Way};
@@ -26,6 +30,7 @@ pub fn explain_for_user(
     online: &[DeviceId],
     mut explanation: Explanation,
 ) -> Explanation {
+    // Without a message, this shard has nothing to add.
     let Some(message) = explanation.message.take() else {
         return explanation;
     };
@@ -100,6 +105,8 @@ impl Delivery<'_> {
     /// Whether the message is in the user's inbox, and why not.
     fn inbox(&self) -> Step {
         let (stage, user, message) = (Stage::Inbox, &self.question.user, &self.message);
+
+        // The outbox holds a message until all inboxes have it. The row shows whether this one has.
         let is_awaited = message.is_in_outbox && self.row.last_delivered < self.seq;
         match (self.place, message.way) {
             (InboxPlace::At(at), _) => Step::yes(
@@ -282,6 +289,8 @@ impl Delivery<'_> {
         };
         // `settled` is the last entry that the target got or did not need.
         let is_settled = progress.settled >= Some(self.seq);
+
+        // `is_shown` says that the device may show a notification, so one was really sent.
         if is_settled && progress.is_shown && failure.is_none() {
             let text = format!("A notification of this or a later message was sent to {device}.");
             return Step::yes(stage, text);

@@ -72,7 +72,9 @@ impl Apply for ChangeFollowers {
                 Vec::new()
             }
             FollowersChange::Account => {
-                // Without a post, a ban or its end changes no feed.
+                // The author's account has changed, and a ban or a deletion hides all posts.
+                // Without a post, that changes no feed. `None` below means that any user may have
+                // lost access.
                 if posts.head.last_message.seq > Seq(0) {
                     if read::user(view, &author).account.check(cx.at).is_err() {
                         thread_triggers::access_changed(view, cx, &posts.id, &mut posts.head, None);
@@ -189,7 +191,8 @@ impl<'a> Posts<'a> {
         if read::is_blocked_by(view, self.author, &user) {
             return Err(CommandError::RecipientBlocked);
         }
-        // A shadow block must not be noticed, so only an open one rejects.
+        // A shadow block is one that the blocked user must not notice. So only the mode `Reject`
+        // returns an error.
         if read::contact(view, self.author, &user).block_mode == Some(BlockMode::Reject) {
             return Err(CommandError::BlockedByRecipient);
         }
@@ -215,6 +218,7 @@ impl<'a> Posts<'a> {
                 let content = system_message::join_requested(&user, &RequestMessage::default());
                 self.announce(view, cx, &user, &content);
                 if cx.cluster_version() >= ClusterVersion::V2 {
+                    // This plans the notification about the request.
                     jobs::announce_waiting(view, cx, &self.id, self.head.last_seq);
                 }
                 Ok(Vec::new())
@@ -240,6 +244,7 @@ impl<'a> Posts<'a> {
         // The author is a member, but no follower.
         within_limit(member_count - 1, FOLLOWERS_MAX)?;
         self.head.member_count = member_count;
+        // The followers join at the system message that `announce` appends below.
         let record = MemberRecord::joined(Role::Member, self.head.last_seq.next());
         for user in &users {
             cx.save(view, &keys.members().key(user), &record);
@@ -285,6 +290,7 @@ impl<'a> Posts<'a> {
             removed.push(user);
         }
         if !removed.is_empty() {
+            // `None`: no new owner, because the author always owns the posts.
             let content = system_message::members_removed(actor, &removed, None);
             self.announce(view, cx, actor, &content);
         }

@@ -52,17 +52,20 @@ pub(crate) fn deliver(
         }
         Some(FeedDelivery::PostChanged) => true,
         Some(FeedDelivery::Follow(mut record)) => {
+            // All recipients share the record. `leaving` names those whose follow the entry ends.
             if entry.leaving.contains(user) {
                 record.state = FollowState::NotFollowing;
             }
             set_state(view, cx, user, author, record)
         }
+        // A channel's entries take the ordinary delivery to inboxes, which reports their feeds.
         Some(FeedDelivery::Channel) | None => false,
     });
     report(cx, users);
 }
 
 /// Reports that the feeds of these users have changed, as the command's side effect.
+/// `with_deliveries` is false on replicas that do not lead, because only the leader tells devices.
 pub(crate) fn report(cx: &mut ApplyContext<'_>, users: Vec<UserId>) {
     if cx.with_deliveries && !users.is_empty() {
         cx.side_effect = Some(SideEffect::FeedsChanged { users });

@@ -168,6 +168,7 @@ pub fn feed(view: &impl ReadView, sources: &[ConversationId], query: &FeedQuery<
 
     // Read these messages, newest first.
     let (mut page, mut bytes) = (FeedPage::default(), 0);
+    // The ascending order of `Reverse` is the descending order of the ids.
     let candidates = newest.oldest_first.into_sorted_vec().into_iter();
     // An exhausted view has read enough from the cold tier for one page. If the merge has caused
     // that, the page continues, because a shorter one would not save those reads.
@@ -197,6 +198,8 @@ pub fn feed(view: &impl ReadView, sources: &[ConversationId], query: &FeedQuery<
 
 /// Adds the newest messages of large groups. Each group has the index of its conversation.
 fn merge_groups<V: ReadView>(groups: &mut [(usize, BackwardIterator<'_, V>)], newest: &mut Newest) {
+    // The heap has the newest remaining message of each group. Once its top is not needed, no other
+    // message is.
     let mut next = BinaryHeap::with_capacity(groups.len());
     for (at, (_, group)) in groups.iter_mut().enumerate() {
         next.extend(group.advance().map(|(id, seq)| (id, at, seq)));
@@ -248,6 +251,8 @@ impl<'a, V: ReadView> Source<'a, V> {
             .range((newest.floor, Seq(0)), (end, Seq(0)));
         range.reversed(true).scan(view, |entry| {
             let (id, seq) = entry.id();
+            // Ids grow along a timeline. So after an entry that precedes the visible part, all
+            // further ones do, too.
             if seq < self.timeline.first_seq() {
                 ControlFlow::Break(())
             } else if seq > self.last || !self.timeline.is_visible(seq) {
@@ -339,5 +344,6 @@ fn last_before(
             high = middle
         }
     }
+    // `low` is the first entry that is not older. Entries begin at 1, so this cannot underflow.
     Seq(low - 1)
 }

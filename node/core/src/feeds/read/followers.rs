@@ -29,6 +29,7 @@ pub fn follow_state(view: &impl ReadView, posts: &ConversationId, user: &UserId)
     let request = keys.join_requests().get(view, user);
     match keys.members().get(view, user) {
         Some(member) if member.role == Role::Member => FollowState::Following,
+        // A rejected request stays stored, with the time at which the user may ask again.
         _ if request.is_some_and(|known| known.rejected_until.is_none()) => FollowState::Requested,
         _ => FollowState::NotFollowing,
     }
@@ -94,6 +95,7 @@ pub(crate) fn recipients(
         let members = ConversationKeys::new(posts).members().all();
         members.select(view, usize::MAX, |stored| {
             let member = stored.record();
+            // The role excludes the author, who is the owner.
             let is_follower = member.role == Role::Member && member.joined_seq <= seq;
             is_follower.then(|| (stored.id(), false))
         })
@@ -128,8 +130,8 @@ pub fn changes_posts(entry: &MessageRecord) -> bool {
         || (!entry.countable && entry.content == system_message::account_changed(&entry.sender))
 }
 
-/// Whether the entry is a request to follow. `without_request_text` is none for all other entries
-/// here.
+/// Whether the entry is a request to follow. In an author's conversation, `without_request_text`
+/// returns a value only for those, so it serves as the test.
 fn is_request(entry: &MessageRecord) -> bool {
     system_message::without_request_text(&entry.content).is_some()
 }

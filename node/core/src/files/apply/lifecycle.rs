@@ -5,6 +5,9 @@
 //! reference: it asks that shard whether a use exists. A reference without a use is *released*, and
 //! a second check after a delay removes it.
 //!
+//! The *audience* says who sees a holder's uses. It only decides which holders a download asks
+//! first whether the user may read the file.
+//!
 //! Example: Ann uploads a photo (`Create`) and sends it to a group (`Refer`). A check finds her message
 //! (`Checked`). She deletes the message (`Recheck`), and two checks find no use, which removes the last
 //! reference. The file's timer marks the file as deleted. The leader deletes its object (`Purged`), and
@@ -201,7 +204,8 @@ impl OpenFile {
             return Err(not_found);
         };
         let is_uploader = info.uploader == *by;
-        // All references of a used file are released, so only its uploader may revive it. Otherwise
+        // A file is readable while it has a reference that is not released.
+        // Only the uploader may revive a used file that is no longer readable. Otherwise
         // a recipient could bring back the file of a message that has expired.
         if was_used && !is_readable && !is_uploader {
             return Err(not_found);
@@ -246,7 +250,8 @@ impl OpenFile {
         self.set_reference(view, cx, holder, state);
     }
 
-    /// Stores the result of a check. `audience` is none if the holder has no use.
+    /// Stores the result of a check. `audience` is none if the holder has no use. `delay_ms` is
+    /// the time from the release of a reference to the check that may remove it.
     fn checked(
         &mut self,
         view: &mut impl View,
@@ -336,6 +341,7 @@ impl OpenFile {
     ) -> ReferenceCheck {
         let check = ReferenceCheck {
             at: later(cx, delay_ms),
+            // Unique for each command, so the answer to a replaced check has another id.
             id: cx.version(),
         };
         cx.set_job(view, &self.check_timer_key(holder, check));

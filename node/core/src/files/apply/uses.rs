@@ -43,6 +43,7 @@ pub(crate) fn set(
         view.delete(&key);
     }
     if file_audience(view, holder, file) != before {
+        // The version makes the timer's key unique, so that two changes give two reports.
         let (timer, at) = (
             FileTimer::ReportUse(cx.version(), file, holder.clone()),
             cx.at,
@@ -121,6 +122,8 @@ pub(crate) fn set_scheduled(
 ) {
     let holder = Holder::User(user.clone());
     for file in files_of(&message.scheduled.content) {
+        // A rejected message keeps its file for a retry, but gives no access. The kind is part of
+        // the key, so a removal must pass the record as it was stored.
         let record = match message.rejected {
             Some(_) => FileUse::Rejected(id.clone()),
             None => FileUse::Scheduled(id.clone()),

@@ -93,6 +93,7 @@ impl Apply for CreateGroup {
         apply_settings(&settings, &mut info, &mut head)?;
 
         // All checks have passed. The writes begin here.
+        // `size` is set if the group begins as a large one. `Seq(0)`: no entry is delivered yet.
         let size = large_groups::resize(&mut head, Seq(0));
         let entry = NewEntry::system_message(creator.clone(), |creator| {
             system_message::with_size(
@@ -231,7 +232,7 @@ pub(crate) fn settings(
     if changes_retention {
         trim_timers::changed(view, cx, &keys, head);
     }
-    // Members may lose sight of messages, and with them of their threads.
+    // Members may lose sight of messages, and with them of their threads. `None` means all users.
     if changes_retention || change.history_visibility == Some(HistoryVisibility::FromJoin) {
         thread_triggers::access_changed(view, cx, &conversation, head, None);
     }
@@ -362,6 +363,7 @@ pub(crate) fn mute(
         Err(error) => return Err(error),
     };
 
+    // A ban has `muted == None`, so lifting it always counts as a change.
     if muted == Some(until) {
         return Ok(group.unchanged(&conversation));
     }

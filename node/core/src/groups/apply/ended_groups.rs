@@ -35,12 +35,15 @@ const KEPT_KINDS: [u8; 8] = [
 /// Sets the timer of a group that has just lost its last member, unless inboxes never expire.
 pub(crate) fn plan(view: &mut impl View, cx: &mut ApplyContext<'_>, group: &ConversationId) {
     if let Some(expires) = cx.batch.expires(cx.at) {
+        // `expires` is the expiry of an inbox entry that is created now. The timer waits for it,
+        // so that the last entries about the group still find their messages.
         let at = expires.max(cx.at.later(KEPT_MS_MIN));
         cx.set_job(view, &Timer::PurgeGroup(group.clone()).key(at));
     }
 }
 
-/// Lets the retention trim the whole timeline, and then deletes the other records.
+/// Lets the retention trim the whole timeline, and then deletes the other records. `at` is the time
+/// of the timer that is due. Each run that leaves work sets the next timer.
 pub(crate) fn purge(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -66,6 +69,7 @@ pub(crate) fn purge(
         return;
     }
 
+    // The timeline is empty now. All other kinds share one limit, which keeps this command short.
     let kinds = ConversationKeys::KINDS.iter().map(|kind| kind.number);
     let mut left = PURGED_MAX;
     for kind in kinds.filter(|kind| !KEPT_KINDS.contains(kind)) {

@@ -25,7 +25,8 @@ use crate::records::{ConversationHead, InvitationRecord};
 use crate::timeline::apply::entries::current_member;
 use crate::view::View;
 
-/// Whether a moderator has removed a user from the group, or banned them from the room.
+/// Whether a moderator has removed a user from the group, or banned them from the room. Neither the
+/// invite code nor an ordinary member can let such a user in.
 pub(crate) fn is_removed(view: &impl View, keys: &ConversationKeys<'_>, user: &UserId) -> bool {
     let member = keys.members().get(view, user);
     member.is_some_and(|member| member.is_ban())
@@ -75,6 +76,8 @@ fn end_where<V: View>(
     if code.is_some_and(|code| has_ended(view, &code.creator, None)) {
         view.delete(&keys.invite_code());
     }
+
+    // A group has at most `INVITATIONS_MAX` invitations, so this one read has them all.
     let pending = keys.invitations().all();
     let mut ended = Vec::new();
     for (invitee, invitation) in pending.records(view, INVITATIONS_MAX as usize) {
@@ -125,6 +128,9 @@ impl Apply for EndGrants {
         let ended = end_where(view, cx, &keys, |_, grantor, invitee| {
             *grantor == self.grantor && (only.is_none() || invitee == only)
         });
+
+        // The departure record lists the user's recent inviters. With it, a member can invite a
+        // user who does not join only once a week.
         if let Some(invitee) = only
             && let Some(mut departure) = keys.departures().get(view, invitee)
         {

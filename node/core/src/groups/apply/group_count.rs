@@ -40,6 +40,7 @@ impl Apply for ReserveMembership {
         let share = read::share_of_groups(view, &self.user, &self.actor, self.groups_max);
         let has_room = groups < u64::from(share);
         if has_room {
+            // Unlike the other budgets, this one restarts its period with each expense.
             let record = BudgetRecord {
                 since: cx.at,
                 spent: groups + 1,
@@ -54,6 +55,7 @@ impl Apply for ReserveMembership {
 }
 
 /// Updates the number of a user's groups after [`ConversationRow::is_member`] has changed.
+/// Each call counts one group up or down, so the caller must not call it for other changes.
 pub(crate) fn count_group(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,

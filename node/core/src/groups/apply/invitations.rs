@@ -8,6 +8,10 @@
 //! history with a user who is no member. It outlasts an invitation, and lists the week's inviters
 //! for the limits.
 //!
+//! `Consent` says for each user whether the member may add them, may only invite them, or is
+//! blocked. An invitation or a code stores the *credential* of its call. A node uses the record
+//! only while it still trusts that credential's key.
+//!
 //! Invariants: a group has at most [`INVITATIONS_MAX`] invitations, and none without members; no
 //! member has an invitation or a departure record; an invitation reaches its user once, and a
 //! member invites a user who does not join at most once a week.
@@ -148,7 +152,7 @@ impl Invitees {
         now: TimestampMs,
     ) -> Result<Invitees, CommandError> {
         let mut invitees = Invitees::default();
-        // Only the application backend sends no answers, and it may add all users.
+        // Only the application backend sends no `Consent`, and it may add all users.
         let Some(consent) = consent else {
             return Ok(invitees);
         };
@@ -164,6 +168,7 @@ impl Invitees {
             };
             if admission == Admission::Add
                 || user == *actor
+                // Members, and users who have asked to join, need no invitation.
                 || !read::needs_consent(view, conversation, &user)
             {
                 users.push(user);

@@ -32,6 +32,7 @@ use crate::timeline::apply::entries::{NewEntry, append, current_member};
 use crate::timeline::system_message;
 use crate::view::View;
 
+// The reply is `None` if the user is no member yet, and waits for an answer to the request.
 impl Apply for JoinGroup {
     fn apply(
         self,
@@ -88,6 +89,8 @@ impl Apply for JoinGroup {
             return Err(CommandError::JoinRequestRejected { until });
         }
 
+        // `Invite` has returned above, so that an outsider learns of no rejection in a closed
+        // group.
         match join_rule {
             JoinRule::Invite => Err(CommandError::NotAMember),
             JoinRule::Public => {
@@ -155,6 +158,7 @@ pub(crate) fn expire(
     let keys = ConversationKeys::new(of);
     view.delete(&keys.expiring_join(at, &user));
     let record = keys.join_requests().get(view, &user);
+    // A record with another time has replaced the one for which this timer was set.
     let Some(record) = record.filter(|record| record.expires_at() == at) else {
         return;
     };

@@ -27,7 +27,8 @@ use crate::view::View;
 /// The hysteresis between the sizes: a large group becomes small again when it is this fraction
 /// (1/10) below the threshold. So it does not switch with every member who joins or leaves.
 const SMALL_AGAIN_PART: u32 = 10;
-/// The maximum number of old blocks that a new block deletes.
+/// The maximum number of old blocks that a new block deletes. It bounds the work of one send, and
+/// later blocks delete the rest.
 const TRIMMED_BLOCKS_MAX: usize = 16;
 
 /// The group's new size, if it changes with the next entry. Stores that size in `head`, so the
@@ -74,6 +75,8 @@ pub(crate) fn index(
     let sent = keys.timeline_only_sent(&message.sender).key(block);
     add(view, cx, &sent, seq);
     let mentions = Mentions::of(&message.content);
+    // Push notifications usually begin with the delivery to an inbox. This message has none, so a
+    // job must tell the members.
     jobs::announce_message(view, cx, keys, head, (message, &mentions));
 
     // `None` is the key for mentions of all members.
@@ -112,7 +115,8 @@ pub(crate) fn add(view: &mut impl View, cx: &mut ApplyContext<'_>, key: &Key<Seq
 }
 
 /// Stops counting a message as unread. False when it is in inboxes, which must then be updated.
-/// The blocks of its sender and its mentions stay, because counts use them only within this one.
+/// The blocks of its sender and its mentions stay, because counts use only their positions that
+/// are also in [`crate::keys::TIMELINE_ONLY`].
 pub(crate) fn unindex(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,

@@ -9,8 +9,10 @@
 //! a *departure record* its history with a user who is no member.
 //!
 //! A *large* group delivers no messages to inboxes. A *room* admits all users as *visitors*; its
-//! members are its moderators, and a *ban* is a member record that keeps a visitor out. A rejected
-//! command is not rolled back, so each function checks before its first write.
+//! members are its moderators, and a *ban* is a member record that keeps a visitor out. A room
+//! with members is always large, so `remove_departed` does not run on its bans.
+//!
+//! A rejected command is not rolled back, so each function checks before its first write.
 //!
 //! Invariants: `head.member_count` is the number of records without `left_seq`, at most
 //! `MEMBERS_MAX`, or 0 when a large group was deleted; a group with members has exactly one owner;
@@ -56,8 +58,8 @@ pub(crate) fn within_limit(actual: u32, max: u32) -> Result<(), CommandError> {
     }
 }
 
-/// Deletes the records of members who left and got the system message about it. Large groups have
-/// no such records: see [`OpenGroup::remove_member`].
+/// Deletes the records of members who left and got the system message about it. Callers skip large
+/// groups, which usually delete the record at once: see [`OpenGroup::remove_member`].
 pub(crate) fn remove_departed(
     view: &mut impl View,
     keys: &ConversationKeys<'_>,
@@ -98,6 +100,8 @@ impl Apply for AddMembers {
         let group = OpenGroup::open(view, &self.conversation, &self.actor)?;
         group.allows(Action::Add)?;
         let (mut members, by) = (self.members, (&self.conversation, &self.actor));
+        // Bringing back a removed user needs a further right, so that not every member can undo a
+        // removal.
         if group.allows(Action::AddRemoved).is_err() {
             let keys = ConversationKeys::new(&self.conversation);
             let mut users = members.iter();
@@ -130,6 +134,7 @@ pub(crate) fn add_users(
     members: Vec<UserId>,
 ) -> Result<GroupChanged, CommandError> {
     let keys = ConversationKeys::new(&conversation);
+    // The seq that the system message below will get.
     let joined_seq = group.head.last_seq.next();
 
     let (mut added, mut records) = (Vec::new(), Vec::new());
@@ -236,6 +241,7 @@ pub(crate) fn remove_users(
 ) -> Result<GroupChanged, CommandError> {
     let keys = ConversationKeys::new(&conversation);
     let author = group.author(actor);
+    // `is_moderation`: the application's moderators act, who are no members of the group.
     let acting_user = (!group.is_moderation).then_some(actor);
     let is_ban = banned_until.is_some();
     let Removal {
@@ -293,6 +299,7 @@ pub(crate) fn remove_users(
 
     for (user, member) in removed {
         let is_removed = acting_user != Some(&user);
+        // The user may no longer read the roots of this group's threads, which must learn of that.
         thread_triggers::access_changed(view, cx, &conversation, &mut group.head, Some(&user));
         record_departure(view, cx, &keys, (&user, &member), is_removed, banned_until);
         if group.head.is_room && is_removed {
@@ -464,6 +471,8 @@ fn keep_out(
     for (user, mut departure) in departed {
         departure.was_removed = true;
         cx.save(view, &keys.departures().key(&user), &departure);
+        // One record holds either a request or a rejection, and `remove_request` deletes both.
+        // So read the old rejection first: a new ban must not shorten it.
         let known = keys.join_requests().get(view, &user);
         let until = known.and_then(|known| known.rejected_until);
         remove_request(view, cx, keys, head, &user);
@@ -478,6 +487,7 @@ fn removed_until(rules: GroupRules, now: TimestampMs) -> Option<TimestampMs> {
 }
 
 /// When a member who has just joined on their own may do so again; none for all other members.
+/// The wait exists because each join and each departure is an entry in all members' inboxes.
 fn next_join(
     view: &impl View,
     keys: &ConversationKeys<'_>,
@@ -567,6 +577,7 @@ pub(crate) fn remove_request(
     user: &UserId,
 ) {
     let record = delete_join_record(view, keys, user);
+    // A record with `rejected_until` is a rejection, which the head does not count.
     if record.is_some_and(|record| record.rejected_until.is_none()) {
         head.join_requests -= 1;
         // Requests to follow an author notify only from cluster version 2 on.

@@ -24,8 +24,9 @@ pub(crate) fn has_forbidden_mention(role: Role, rules: GroupRules, content: &[u8
     !allows(role, Action::MentionAll, rules) && Mentions::of(content) == Mentions::Everyone
 }
 
-/// Checks a new message against the rules, and begins its sender's pause. The caller must store the
-/// message then. Reads nothing in a conversation without such rules.
+/// Checks a new message against the rules, and begins its sender's pause. A rejected command must
+/// write nothing, so this must be the caller's last check. Reads nothing in a conversation without
+/// such rules.
 #[inline]
 pub(crate) fn admit_message(
     view: &mut impl View,
@@ -50,13 +51,15 @@ pub(crate) fn admit_message(
     Ok(())
 }
 
-/// The record with the sender's pause. For a thread it is that of the parent, in the same slot.
+/// The record with the sender's pause. For a thread it is that of the parent. Both are in the same
+/// slot, and so on one shard, which lets a command of the thread write it.
 fn pause_key(keys: &ConversationKeys<'_>, sender: &UserId) -> Key<ReaderRecord> {
     let group = keys.conversation().parent_or_self();
     ConversationKeys::new(&group).readers().key(sender)
 }
 
 /// Rejects a sender whose pause has not ended. Returns the sender's record if slow mode applies.
+/// It begins no pause, so a caller can use it to test a send in advance.
 pub(crate) fn check_slow_mode(
     view: &impl ReadView,
     keys: &ConversationKeys<'_>,

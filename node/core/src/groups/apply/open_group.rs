@@ -128,6 +128,7 @@ impl OpenGroup {
     }
 
     /// The group's new size, if it changes with the next entry.
+    /// The size is small or large. It is stored in the head, so the caller must append that entry.
     pub fn resize(&mut self) -> Option<GroupSize> {
         large_groups::resize(&mut self.head, self.delivered_through)
     }
@@ -143,6 +144,8 @@ impl OpenGroup {
         user: &UserId,
         mut member: MemberRecord,
     ) {
+        // `resized_seq` is the entry with which the group became large. Once that is delivered, no
+        // later entry needs the record. A small group always keeps it.
         if self.head.is_large && self.head.resized_seq <= self.delivered_through {
             view.delete(&keys.members().key(user));
             return;
@@ -175,6 +178,7 @@ pub(crate) fn changed(
     if group.head.member_count == 0 {
         // Its threads lose their members, a timer deletes its records later, and its files and its
         // name in the search go now.
+        // `None` means that any user may have lost access, not only one.
         crate::threads::apply::triggers::access_changed(
             view,
             cx,
@@ -184,6 +188,7 @@ pub(crate) fn changed(
         );
         super::ended_groups::plan(view, cx, &conversation);
         crate::files::apply::uses::release_all(view, cx, &conversation);
+        // Only public groups are in the index of names.
         if group.head.rules.join_rule == JoinRule::Public {
             let terms = group_terms(&group.info);
             names::group_changed(view, cx, &conversation, &terms, &Terms::new());

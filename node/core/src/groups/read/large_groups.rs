@@ -103,7 +103,10 @@ fn receiving_members(
         return vec![(entry.sender.clone(), false)];
     }
 
+    // The group was small at `seq`, or this entry changes its size.
     if head.is_for_all_inboxes(seq) {
+        // `changed` is the message that an edit or a deletion is about. A member who may not see
+        // that message must not get its change.
         let changed = entry.and_then(|entry| entry.changed);
         let earlier = changed
             .filter(|changed| !changed.is_history_visible)
@@ -214,6 +217,8 @@ pub fn large_group_summary(
     let read = read_seq.max(member.joined_seq).max(reader.hidden_through);
     let read = read.max(head.trimmed_through).max(head.imported_through);
     let first = read.next();
+    // `timeline_only` has a bit for each message that is in no inbox. The user's own and hidden
+    // ones are subtracted.
     let blocks = keys.timeline_only().starting_at(SeqBlock::of(first));
     blocks.for_each(view, |entry| {
         let (number, mut unread) = (entry.id(), entry.record());

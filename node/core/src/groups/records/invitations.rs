@@ -70,7 +70,8 @@ pub struct DepartureRecord {
     pub was_removed: bool,
     /// The user's mute, which continues when they return. Rooms keep it in the member's record.
     pub muted_until: Option<TimestampMs>,
-    /// The members who have invited the user recently, oldest first.
+    /// The members who have invited the user recently, oldest first. An invitation limits further
+    /// ones for [`crate::contacts::consent::REPEAT_PERIOD_MS`].
     pub inviters: Vec<RecentInviter>,
 }
 

@@ -66,7 +66,8 @@ impl Apply for UpdateConversationState {
         let keys = UserKeys::new(&user);
         let before = row_of(view, &keys, &conversation)?;
         if let Some(read) = change.read {
-            // A position beyond the timeline would mark future messages as read.
+            // A position beyond the timeline would mark future messages as read. `verified_end` is
+            // the end according to the conversation's shard, for a position not yet delivered here.
             check_position(&before, read.seq, read.verified_end)?;
         }
 
@@ -79,6 +80,8 @@ impl Apply for UpdateConversationState {
             .has_draft
             .then(|| draft_key.get(view))
             .flatten();
+
+        // An empty draft, the default, asks for a deletion. So it equals an absent one.
         let is_other = |new: &Draft| match &stored_draft {
             Some(stored_draft) => stored_draft.draft != *new,
             None => *new != Draft::default(),
@@ -107,6 +110,8 @@ impl Apply for UpdateConversationState {
             }
         };
         row.preferences.has_draft = draft.is_some();
+
+        // This value marks a broadcast, or a group while it is large.
         if row.timeline_only_through == ALL_TIMELINE_ONLY {
             // The row of a broadcast may be new, and then lacks this key.
             view.put(&keys.large().key(&conversation), b"");
@@ -127,6 +132,7 @@ impl Apply for UpdateConversationState {
             row,
             draft,
         });
+        // The side effect only tells connected devices. The stored state does not depend on it.
         if cx.with_deliveries {
             cx.side_effect = Some(SideEffect::ConversationStateChanged {
                 user,
@@ -157,6 +163,7 @@ fn change_row(
     if let Some(hidden) = change.hidden {
         row.preferences.hidden_through = row.preferences.hidden_through.max(hidden.through);
         // A message that has arrived after the hidden ones keeps the conversation in the list.
+        // `active_seq` is the last entry that has moved the row up.
         row.preferences.hidden |= hidden.hides_conversation && hidden.through >= row.active_seq;
         if hidden.through > row.read_seq {
             read_through(view, keys, conversation, row, hidden.through);

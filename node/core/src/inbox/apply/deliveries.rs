@@ -61,6 +61,7 @@ impl Apply for Deliver {
             leaving: self.leaving,
         };
         let mut deliveries = Vec::new();
+        // `deliveries` only reports the new inbox entries to the caller. It changes no state.
         if cx.with_deliveries {
             deliveries.reserve_exact(self.users.len());
         }
@@ -163,6 +164,8 @@ impl IncomingEntry {
         let mut row = row_key.get(view).unwrap_or_default();
 
         if seq <= row.last_delivered {
+            // A repetition has the time of an entry that the row has seen. After a recovery with
+            // data loss, new entries reuse old positions, but have later times.
             let is_repetition = self.at <= row.newest_at;
             if is_repetition {
                 return None;
@@ -252,6 +255,7 @@ impl IncomingEntry {
         );
         cx.save(view, &recipient.row_key, &recipient.row);
 
+        // The delay is none if the cluster sends no notifications.
         if cx.batch.push_delay_ms.is_some() && head.has_push_targets {
             self.notify(view, cx, recipient);
         }
@@ -427,6 +431,8 @@ impl IncomingEntry {
 
 impl Apply for DeliverRun {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        // A run has only messages that pass `Deliver::is_ordinary`: no mentions, departures or
+        // posts. The loop must leave the same state as a `Deliver` for each of them.
         let mut deliveries = vec![Vec::new(); self.messages.len()];
         let mut record = unlinked(self.conversation.clone(), self.first, true);
         // The users for whom the run is a repetition, or the start of a membership.

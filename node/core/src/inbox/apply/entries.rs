@@ -7,6 +7,9 @@
 //! each [`EXPIRED_TOGETHER`] entries, and one for the rest if no other timer is pending.
 //! `cx.scratch` is a buffer that all commands reuse.
 //!
+//! The stored head's `last` may lag within its page. Always read a head with [`pages::head`], which
+//! takes the end from that page.
+//!
 //! Invariant: `inbox_seq` has no gaps.
 
 use crate::apply::{Apply, ApplyContext};
@@ -80,6 +83,9 @@ pub(crate) fn append_encoded(
         let known = head.expires_at.filter(|at| (due..=latest).contains(at));
         known.unwrap_or(latest)
     });
+
+    // `due` is `None` without a TTL. A timer's key names the first entry that it must keep, and
+    // `timed_through` is the last entry that has a timer.
     if let Some(due) = due.filter(|_| head.last.0.is_multiple_of(EXPIRED_TOGETHER)) {
         head.timed_through = head.last;
         cx.set_job(view, &keys.expiring(due, head.last.next()));

@@ -29,6 +29,7 @@ use crate::view::View;
 const WEBHOOK_RETRY_MS: i64 = 60 * 60 * 1000;
 
 /// Deletes the entries before `before`, or all entries if the last one is old enough.
+/// `at` and `before` form the key of the timer that has fired. `cx.at` is the present time.
 pub(crate) fn expire(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -92,6 +93,8 @@ fn mark_unread(
 ) {
     let (mut reader, mut counted) = (InboxReader::new(keys), BTreeMap::<_, Vec<_>>::new());
     let messages = (first.0..=last.0).filter_map(|at| reader.message(view, InboxSeq(at)));
+
+    // An entry counts if it was unread when it arrived. The row says what was read since.
     for one in messages.filter(InboxRecord::counts) {
         counted.entry(one.conversation).or_default().push(one.seq);
     }

@@ -2,7 +2,7 @@
 //!
 //! After an unsafe recovery, an inbox in another shard can be ahead of a timeline, and new entries
 //! get the `seq` of lost ones. A read that notices this first sends [`RewindInbox`]. A delivery
-//! notices it by its date.
+//! notices it by its date. `end` is the last `seq` that the timeline has kept.
 //!
 //! An *unsafe recovery* restarts a shard from a replica that lacks the last committed entries. The
 //! *row* is the user's summary of the conversation, and its *version* the inbox entry of its last
@@ -57,6 +57,8 @@ pub(crate) fn rewind(
     let (mut first_lost, version) = (None, row.version());
 
     // Walk back along the conversation's entries, and undo what each lost one did to the row's links.
+    // `delivered` is the number of the row's last entry. An entry whose number is a multiple of a
+    // stride is on that level of a skip list, and links to the previous one there.
     let mut inbox = InboxReader::new(&keys);
     while let Some(lost) = inbox.message(view, row.last_inbox_seq)
         && lost.seq > end
@@ -71,7 +73,8 @@ pub(crate) fn rewind(
         first_lost = Some(std::mem::replace(&mut row.last_inbox_seq, lost.previous));
     }
 
-    // An inbox has no gaps, so each lost entry becomes one about the conversation's state.
+    // An inbox has no gaps, so each lost entry becomes one about the conversation's state. None
+    // follows the row's version, so later pages need no change.
     if let Some(first_lost) = first_lost {
         let replace = |_, entry| {
             let is_lost = match &entry {
@@ -93,6 +96,8 @@ pub(crate) fn rewind(
     row.last_delivered = row.last_delivered.min(end);
     row.active_seq = row.active_seq.min(end);
     row.preferences.hidden_through = row.preferences.hidden_through.min(end);
+    // While a group is large, its messages reach no inbox. `timeline_only_through` is then the
+    // marker `ALL_TIMELINE_ONLY`, which is no position and must stay.
     if !row.is_large() {
         // 0 would mean that the row has no key among the large groups, so it stays above that.
         row.timeline_only_through = row.timeline_only_through.min(end.max(Seq(1)));

@@ -29,7 +29,8 @@ use crate::view::{ReadView, View};
 /// The maximum number of consecutive blocks that are looked up. A scan finds more of them.
 const BLOCK_LOOKUPS_MAX: u64 = 8;
 
-/// Records that all unread messages of the conversation are in the inbox.
+/// Records that all unread messages of the conversation are in the inbox. `timeline_only_through`
+/// bounds the messages that are not, and is 0 without any.
 fn clear_timeline_only(
     view: &mut impl View,
     keys: &UserKeys<'_>,
@@ -294,6 +295,9 @@ enum Position {
 /// longest stride, then along the shorter ones (each fewer than one stride of the level above),
 /// then entry by entry (fewer than [`SKIP_STRIDES`]`[0]`). A link to an expired entry leads too far
 /// back, so it is not followed.
+///
+/// Each entry links to the previous one of its conversation. Each 64th and each 4,096th entry also
+/// links to the previous such entry; these distances are the *strides*.
 fn last_through(
     view: &impl ReadView,
     keys: &UserKeys<'_>,
@@ -325,6 +329,7 @@ fn last_through(
         after = earlier;
     }
     Position::BeforeAll {
+        // `after` is the oldest remaining entry, and its number includes the entry itself.
         counted: after.counted - u64::from(after.counts()),
     }
 }

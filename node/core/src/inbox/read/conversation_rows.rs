@@ -3,7 +3,8 @@
 //! A *row* is the user's summary of one conversation. Rows are stored by id, without an index by
 //! time, so each page reads them all and sorts in memory. A *large* group writes its messages to no
 //! inbox, so the caller fetches a *summary* with its counts from the group's shard. A *version* is
-//! a position in the user's inbox.
+//! a position in the user's inbox. A row is *listed* unless the user has left or hidden the
+//! conversation.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -329,6 +330,7 @@ pub fn delivered_through(
     let mut entry = |at| inbox.message(view, at);
     // Find the oldest entry after the cursor: along the skip links, then entry by entry.
     let (mut at, mut skips) = (row.last_inbox_seq, row.skips);
+    // A higher level has longer links, so it goes first. 0, for no link, is never after the cursor.
     for level in (0..skips.len()).rev() {
         while skips[level] > cursor
             && let Some(earlier) = entry(skips[level])

@@ -30,6 +30,7 @@ pub fn inbox_page(view: &impl ReadView, user: &UserId, after: InboxSeq, limit: u
         head: head.last,
         expired_through: head.expired_through,
     };
+    // The range has the position before each wanted entry, so it ends with the head.
     let before = after.max(head.expired_through).0..head.last.0;
     for at in before.take(limit).map(|before| InboxSeq(before + 1)) {
         match reader.entry(view, at) {

@@ -17,7 +17,8 @@ use crate::read::{inbox_head, inbox_page, row};
 use crate::records::{ConversationRow, InboxEntry};
 use crate::view::ReadView;
 
-/// With more new entries than this, all rows are read again.
+/// With more new entries than this, all rows are read again. Each entry may cost a separate read
+/// of its row, while one scan reads all rows.
 const ENTRIES_SINCE_MAX: usize = 256;
 
 /// The rows of one user, including conversations that the user has left.
@@ -25,7 +26,8 @@ const ENTRIES_SINCE_MAX: usize = 256;
 pub struct UserRows {
     /// The end of the inbox before the rows were read. The rows include all changes through it.
     version: InboxSeq,
-    /// The rows by conversation id.
+    /// The rows, sorted by conversation id for the binary search. The scan of the keys has that
+    /// order.
     rows: Vec<(ConversationId, ConversationRow)>,
 }
 
@@ -43,7 +45,7 @@ impl UserRows {
     #[must_use]
     pub fn refreshed(mut self, view: &impl ReadView, user: &UserId) -> Self {
         let since = inbox_page(view, user, self.version, ENTRIES_SINCE_MAX);
-        // More entries may have arrived during the read.
+        // The new version is the last entry that was read. The page may end before the head.
         let last = since.entries.last().map_or(self.version, |(seq, _)| *seq);
         // An inbox never shrinks, unless its state was replaced, as by a recovery.
         let is_other = since.head < self.version;

@@ -34,6 +34,8 @@ impl Apply for ModerateGroup {
         let owner = ConversationKeys::new(&conversation).owner().get(view);
         let owner = owner.ok_or(CommandError::NotAGroup)?.user;
         group.is_moderation = true;
+
+        // A deleted group keeps its head and its last owner, and has no members.
         let is_deleted = group.head.member_count == 0;
         match action {
             // The call may be a retry, also after the removal of the last member.
@@ -66,8 +68,9 @@ impl Apply for ModerateGroup {
     }
 }
 
-/// Makes `user` the owner. Each of the two new roles has a system message, because the one about
-/// the new owner has no actor who could become an admin with it.
+/// Makes `user` the owner, and the former owner an admin. In a transfer by the owner, one system
+/// message implies both, because its actor becomes the admin. A moderator's message shows no actor,
+/// so each new role needs its own.
 fn replace_owner(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,

@@ -9,6 +9,9 @@
 //! them. The copies also keep their uploaded files from being deleted. `reporter` is none for a
 //! filter.
 //!
+//! The last argument of `set_reported_message` and `set_reported_avatar` says whether the report
+//! holds the files (`true`) or releases them (`false`).
+//!
 //! Invariants: a report is either open or resolved, and a resolved one has a timer; its first
 //! decision stays; each reporter counts once; a copied content stays until the report is deleted or
 //! its sender is erased, and so does the quote of a filter; `senders` names the senders of all
@@ -34,7 +37,8 @@ use crate::tiers::apply as offloading;
 use crate::view::View;
 use crate::webhooks::apply::positions as webhooks;
 
-/// The maximum number of reporters that one run of a timer deletes.
+/// The maximum number of reporters that one run of a timer deletes. Unlike its statements, a
+/// report's reporters have no limit, so they may need several runs.
 const REPORTERS_DELETED_MAX: usize = 1_024;
 
 impl Apply for CreateReport {
@@ -172,6 +176,7 @@ fn reported_messages(
             return Err(rejection);
         }
         offloading::check_not_offloaded(view, &keys, seq)?;
+        // An unlisted entry is a system message that pages leave out, such as that about an edit.
         let message = keys.messages().get(view, seq).filter(|message| {
             // A copy names its sender, so the reporter must be able to see that sender on a page.
             !message.is_unlisted
@@ -200,10 +205,13 @@ fn begin(
     subject: &ReportSubject,
     has_webhook: bool,
 ) -> ReportId {
+    // The version is a message id from the shard's clock. It is unique in the cluster and grows
+    // with time, so the subject's highest number is its newest report.
     let (number, slot) = (cx.version(), subject.slot());
     let (report, keys) = (ReportId { number, slot }, SlotKeys(slot));
     view.put(&keys.reports_about(subject.fingerprint()).key(number), b"");
     if has_webhook {
+        // 0 is the position through which the report's events are sent: none yet.
         webhooks::mark_pending(view, cx, &keys.report_webhooks().key(number), 0);
         cx.side_effect = Some(SideEffect::Reported { report });
     }

@@ -3,6 +3,10 @@
 //! Each *slot*, one hash value of ids, has its own records in the order of their first calls. A
 //! page merges the slots of a shard, newest first. No index by actor exists, so it filters while it
 //! reads, and stops after [`AUDIT_SCANNED_MAX`] records.
+//!
+//! One record may stand for several calls within a *window* of at most [`WINDOW_MS_MAX`]. Its
+//! [`AuditId`] is the time of the first call and a random number. That number keeps the ids of
+//! different slots apart, so the cursor needs no slot.
 
 use std::collections::BTreeMap;
 
@@ -72,6 +76,8 @@ pub fn audit_records(
             page.items.push((id, record));
         }
         if page.items.len() >= query.limit || scanned >= AUDIT_SCANNED_MAX {
+            // The cursor is the last record that was compared, even if it did not match. So an
+            // empty page advances, too.
             page.next = (!heads.is_empty()).then_some(id);
             break;
         }

@@ -48,6 +48,7 @@ pub fn moderated_page(
     let head = ConversationKeys::new(conversation).head().get(view)?;
     // No user can have this id, so this reader has hidden nothing.
     let reader = UserId::from_stored(Bytes::from_static(b","))?;
+    // `Seq(1)` is the first visible entry: a moderator sees the timeline from its start.
     Some(VisibleTimeline::new(view, conversation, head, &reader, Seq(1)).page(query))
 }
 
@@ -64,11 +65,13 @@ pub fn conversations_without_row(
     for (conversation, head) in items {
         let pair = conversation.direct_pair();
         let is_group = conversation.is_group();
+        // Only its two users can write in a direct conversation.
         let may_write = pair.is_none_or(|(one, other)| one == *user || other == *user);
         // Reactions do not move `last_at`, so a conversation with any revision may have a recent
         // one.
         let is_active = head.last_at >= since || head.revision > Revision(0);
-        // A rejected request leaves only a departure. A user who has left has a row.
+        // A rejected request leaves only a *departure*, the group's record of a user who is no
+        // member. A user who has left has a row, so `conversations_with_row` finds that group.
         let may_have_asked = || {
             let keys = ConversationKeys::new(&conversation);
             is_group
@@ -152,6 +155,7 @@ pub fn sent_since(
         .between(first, last)
         .reversed(true)
         .scan(view, |entry| {
+            // The scan runs backward in time, so the first entry before `since` ends it.
             let (seq, record) = (entry.id(), entry.record_without_contents());
             if record.at < since {
                 return ControlFlow::Break(());

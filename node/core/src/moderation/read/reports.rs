@@ -40,6 +40,8 @@ pub fn has_pending_report_event(view: &impl ReadView, id: ReportId) -> bool {
 }
 
 /// The oldest `limit` reports of a slot range that are in a state, and have a number after `after`.
+/// Numbers are unique in the cluster, so one number marks the end of a page for all slots.
+/// A number has the type of a message id, but names no message.
 pub fn report_ids(
     view: &impl ReadView,
     slots: SlotRange,
@@ -48,6 +50,7 @@ pub fn report_ids(
     limit: usize,
 ) -> Vec<ReportId> {
     let mut oldest = Vec::new();
+    // Any one slot may have all of the oldest reports, so each contributes up to `limit`.
     for slot in used_slots(view, slots, slots.first) {
         let range = SlotKeys(slot).reports(state).after(Some(&after));
         let numbers = range.ids(view, limit).into_iter();
@@ -73,6 +76,7 @@ pub fn reports_with(
         keys.reports(state).all().for_each(view, |entry| {
             let report = entry.record();
             let is_subject = report.subject.user() == Some(user);
+            // `profile` is a copy of the profile of the reported user.
             let has_profile = report.profile.is_some() && is_subject;
             let has_copies = has_profile || report.senders.contains(user);
             reports.push((entry.id(), is_subject, has_copies));
@@ -81,7 +85,7 @@ pub fn reports_with(
             if found.len() == limit {
                 return found;
             }
-            // The statement of a filter quotes the reported user.
+            // The statement of a filter quotes the reported user. Only a filter's has no reporter.
             let is_quoted = is_subject && {
                 let stated = statements(view, ReportId { number, slot });
                 stated.iter().any(|(_, stored)| stored.reporter.is_none())

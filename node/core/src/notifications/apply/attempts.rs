@@ -69,6 +69,7 @@ fn record_after(
 ) -> NotificationRecord {
     let keys = UserKeys::new(&step.user);
     // An attempt needs a decision that is recent, and that the user's present state still allows.
+    // The user may have read the conversation or blocked the sender since the leader decided.
     let holds = step.attempts() > 0
         && cx.at < step.at.later(ATTEMPT_MS)
         && crate::notifications::read::pending::holds(view, step, before, cx.at);
@@ -133,6 +134,8 @@ impl StepContext<'_> {
                     was_shown: progress.is_shown,
                 });
                 progress.is_shown |= can_clear && id.seq.is_some();
+
+                // A send must end within this time. Afterwards the attempt counts as timed out.
                 progress.retry_at = now.later(ATTEMPT_MS);
                 // After an old decision, the news that it missed begin a new delay.
                 progress.waits_since = (!self.is_current).then_some(now);
@@ -176,6 +179,7 @@ impl Apply for CompleteNotifications {
         for report in &self.reports {
             // Since a split, another shard may have the user. It repeats the attempt.
             if cx.slots.contains(report.user.slot()) {
+                // False if the device has another registration by now, or none.
                 let is_same_target = push::store_result(view, cx, report);
                 complete(view, cx, report, is_same_target);
             }

@@ -58,6 +58,7 @@ pub(crate) fn announce_message(
     head: &ConversationHead,
     (message, mentions): (&MessageRecord, &Mentions),
 ) {
+    // Only an import sets `reads`, with which its messages count as read.
     let is_imported = message.reads.is_some();
     // Without a delay, the cluster sends no notifications. Rooms and broadcasts (`is_open`) have no
     // members to tell.
@@ -91,6 +92,7 @@ pub(crate) fn announce_message(
 }
 
 /// Plans the end of the notifications for entries that are in no inbox.
+/// `removed` has the first and the last of them.
 pub(crate) fn announce_removal(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -206,15 +208,19 @@ fn advance_marker(
     let key = ConversationKeys::new(conversation).members_marker();
     let mut marker = key.get(view)?;
     match step {
+        // `has_begun` keeps further news out of this pass, although the job is no longer due.
         JobStep::Postpone => (marker.due, marker.has_begun) = (postponed, true),
         JobStep::Page {
             announcement,
             after,
             next,
         } if *announcement == marker.current && after == marker.after => {
+            // `after` is where this page began, and `next` is where the following one does. The
+            // last page has no `next`.
             (marker.has_begun, marker.after) = (next.is_some(), next);
             if !marker.has_begun {
                 // The pass is complete. The marker stays during the pause, so that news wait for its end.
+                // If none come, the next pass is empty, needs no pause, and deletes the marker.
                 let needs_pause = !conversation.is_support() && !announcement.is_empty();
                 marker.current = std::mem::take(&mut marker.next);
                 if marker.current.is_empty() && !needs_pause {

@@ -145,6 +145,7 @@ pub(crate) fn changed(
     change: Change,
 ) {
     let keys = UserKeys::new(user);
+    // The inbox head tells whether the user has targets, which saves a read for all other users.
     let head = cx
         .batch
         .push_delay_ms
@@ -194,6 +195,7 @@ pub(crate) fn changed(
         .take_if(|request| !recipient.is_open(view, *request));
     let has_news = record.messages.is_some() || record.request.is_some();
     // Most messages are read before they notify. Their record ends here, without the leader.
+    // A target with `is_shown` stays, because the leader must clear its device's notification.
     record.targets.retain(|target| has_news || target.is_shown);
 
     let soon = cx.batch.push_due(cx.at);
@@ -237,7 +239,9 @@ pub(crate) fn delivered(
     let (entry, info, row) = (delivered.entry, delivered.delivery_info, delivered.row);
     let (conversation, seq) = (&entry.conversation, entry.seq);
 
-    // The entry may end what an earlier notification says.
+    // The entry may end what an earlier notification says. A join or a departure can answer an
+    // invitation, and a `contact_link` a contact request. With `reads`, earlier messages count as
+    // read, because they were trimmed or imported.
     if delivered.was_outside || row.left || info.reads.is_some() || info.contact_link.is_some() {
         changed(view, cx, user, (conversation, row), Change::Other);
     } else if let Some(deleted) = info.deletes {
@@ -245,7 +249,8 @@ pub(crate) fn delivered(
         changed(view, cx, user, (conversation, row), change);
     }
 
-    // Personal news notify also a user who wants only mentions.
+    // News are *personal* if they are a request or a mention. These notify also a user who wants
+    // only mentions. An entry that is not `countable` adds nothing to the unread count.
     let recipient = Recipient {
         user,
         conversation,
@@ -349,6 +354,7 @@ fn notify_member(
     let subject = Subject::Conversation(conversation.clone());
     // A further join request does not notify while a device shows a recent one. But a removal may
     // be the answer to that one, so the new request then notifies.
+    // `waiting` is the entry with which a user asked to join, or a customer began to wait.
     let is_told = announcement.waiting.is_some()
         && announcement.removed.is_none()
         && keys
@@ -420,6 +426,7 @@ impl Apply for SendNotification {
     }
 }
 
+/// Deletes a record with its job: [`save`] does that for a record without targets.
 fn delete(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,

@@ -68,6 +68,8 @@ impl Apply for SetPushTarget {
                 devices::ensure_device(view, cx, &user, &device);
                 add_device(view, cx, &user, &device);
                 PushTargetRecord {
+                    // The number is unique in the cluster. So it identifies the registration also
+                    // in a claim, whose owners come from any shard.
                     registration: cx.version(),
                     is_confirmed: false,
                     registered_at: cx.at,

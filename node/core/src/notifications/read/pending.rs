@@ -7,6 +7,10 @@
 //! *request* is an entry that waits for the user's answer, such as an invitation. The *badge* is
 //! the unread number on the app's icon. A *large group* delivers to no inbox, so only its own shard
 //! can count its unread messages; its answer is a *summary*.
+//!
+//! A *subject* is what a notification is about: a conversation, or a custom notification. Its
+//! record has a *span*, the range of messages to announce, and at most one request. A *candidate*
+//! is the entry that the targets should show.
 
 use super::sources::newest_in_blocks;
 use crate::contacts::ContactState;
@@ -111,7 +115,7 @@ impl Recipient<'_> {
             .filter(|_| self.row.mentions > 0)
             .map(|range| newest_in_blocks(view, keys.mentioned(self.conversation), range));
 
-        // The short record of blocks has all of them only if they are few.
+        // One record names the users whom this user blocks, but all of them only if they are few.
         let blocked = keys.blocked().get(view).unwrap_or_default();
         let blocked = if blocked.all().is_some() {
             blocked.named
@@ -199,6 +203,7 @@ pub(crate) fn holds(
 }
 
 /// The confirmed push targets of a user, by device id.
+/// A target is confirmed once it is the only owner of its token.
 pub fn push_targets(view: &impl ReadView, user: &UserId) -> Vec<(DeviceId, PushTargetRecord)> {
     let keys = UserKeys::new(user);
     let listed = keys.push_devices().get(view).unwrap_or_default();
@@ -262,6 +267,7 @@ type UnreadRow = (ConversationId, ConversationRow, Option<NotificationSetting>);
 impl UnreadRows {
     /// Reads them; none if the user has more than `rows_max` rows.
     pub fn read(view: &impl ReadView, user: &UserId, rows_max: usize) -> Option<Self> {
+        // One further row shows whether the list exceeds the limit.
         let all = UserKeys::new(user).rows().all().records(view, rows_max + 1);
         (all.len() <= rows_max).then(|| Self::select(view, user, all.iter()))
     }

@@ -43,6 +43,7 @@ pub fn pending(user: &UserId, subject: &Subject, record: &NotificationRecord) ->
     if let Subject::Conversation(conversation) = subject {
         all.push(keys.rows().key(conversation).to_vec());
         all.push(keys.blocked().to_vec());
+        // `discounted` has the messages that were deleted or hidden after they counted as unread.
         let block = record.messages.map(|span| SeqBlock::of(span.last));
         all.extend(block.map(|block| keys.discounted(conversation).key(block).to_vec()));
     }
@@ -55,6 +56,7 @@ pub fn devices(user: &UserId) -> Bounds {
 }
 
 /// The scan of [`crate::read::UnreadRows::read`].
+/// A *row* is one conversation in the user's list.
 pub fn rows(user: &UserId) -> Bounds {
     bounds(&UserKeys::new(user).rows().all())
 }
@@ -71,6 +73,8 @@ pub fn summary(view: &impl ReadView, query: &SummaryQuery) -> Vec<Vec<u8>> {
     let (keys, user) = (ConversationKeys::new(&query.conversation), &query.user);
     let block = SeqBlock::of(keys.head().get(view).unwrap_or_default().last_seq);
     let mut all = reader(&keys, user, block);
+    // *Timeline-only* messages are in no inbox, because the group was large when they were sent.
+    // This block has those that the user sent.
     all.push(keys.timeline_only_sent(user).key(block).to_vec());
     all
 }

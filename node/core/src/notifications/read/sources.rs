@@ -22,7 +22,8 @@ use crate::threads::read::inherited as threads;
 use crate::view::ReadView;
 
 /// The maximum number of messages, and of mentions of each kind, that one query checks. Only own
-/// messages and those of blocked users make it check more than one.
+/// messages and those of blocked users make it check more than one. An older message behind more of
+/// them does not notify.
 const CHECKED_MAX: usize = 256;
 
 /// The answer to a [`SourceQuery`].
@@ -152,6 +153,7 @@ fn open_request(reader: &mut Reader<'_, impl ReadView>, query: &SourceQuery) -> 
             let (head, role) = (keys.head().get(view)?, reader.access().ok()?.member.role);
             let (entry, _) = reader.delivered(seq)?;
             let asked = keys.join_requests().get(view, &entry.sender)?;
+            // A rejected request keeps its record, with this time.
             if asked.rejected_until.is_some() || !is_told_of_join_requests(role, &head) {
                 return None;
             }

@@ -3,6 +3,9 @@
 //! A *target* is a device with a push token. *News* are unread messages, a request, or a custom
 //! notification. [`crate::notifications`] has the steps of a send.
 //!
+//! A *subject* is a conversation or a custom notification's id. A device shows one notification for
+//! each subject. `clear` is the push that removes it.
+//!
 //! A *job* is a key that tells the shard's leader when to decide on a record. A *large group*
 //! delivers to no inbox, so its leader tells the members of news in *passes* over the member list.
 
@@ -22,7 +25,8 @@ const BULK_FAILURES: u8 = 3;
 /// show the notification.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct NotificationRecord {
-    /// Each change sets a new one, which is unique in the cluster.
+    /// Each change sets a new one, which is unique in the cluster. The leader's decision names the
+    /// version that it has read. So a replica can tell whether the record has changed since.
     pub version: MessageId,
     /// The place of its job; none only before it is stored.
     pub due: Option<Due>,

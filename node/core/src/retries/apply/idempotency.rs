@@ -26,7 +26,7 @@ use crate::view::View;
 
 /// The keys of this period share a timer in each slot, in milliseconds.
 const TIMER_PERIOD_MS: i64 = 60_000;
-/// The maximum number of steps that one command deletes.
+/// The maximum number of steps that one command deletes, so that it delays other commands little.
 const STEPS_EXPIRED_MAX: usize = 256;
 
 /// Applies the command of a step, unless the slot has answered that step before.
@@ -45,6 +45,10 @@ pub(crate) fn apply_step(
     if let Some(earlier) = stored(step.id).or_else(|| stored(Step::CLOSED)) {
         return Effects::reply(earlier.reply);
     }
+
+    // A temporary rejection has a cause that the caller removes before it repeats the command. An
+    // example is a conversation whose row has not reached the user's shard. If that reply were
+    // stored, the repetition would get it again.
     let waits_for_row = waits_for_row(&command);
     let effects = apply(view, cx, command);
     if !is_temporary(&effects.reply, waits_for_row) {
@@ -53,7 +57,7 @@ pub(crate) fn apply_step(
     effects
 }
 
-/// The reply to the later attempts of a step.
+/// The reply to the later attempts of a step. `first` is the command that has applied it.
 fn later_reply(reply: &Reply, first: CommandId) -> Reply {
     match reply {
         // Otherwise each attempt would send a webhook event.

@@ -24,6 +24,8 @@ impl Apply for Split {
         // After this split, `at` is outside the range, so a repetition does nothing.
         if let Some((before, _)) = cx.slots.split(at) {
             // The role is stored in a shard's first slot, so the new shard needs a copy.
+            // It says whether the shard accepts writes, or belongs to a standby or a demoted
+            // cluster. A missing record means the default, which accepts writes.
             let role = cx.role(view);
             if role != RoleRecord::default() {
                 let key = cx.role_key(at);
@@ -72,6 +74,9 @@ impl Apply for CommitMerge {
             shard,
             slots,
         } = self;
+
+        // The slots alone would not detect a late repetition: a later split may have made them a
+        // neighbour again.
         if merge_id > cx.merge_state.absorbed
             && let Some(joined) = cx.slots.joined(slots)
         {
@@ -89,6 +94,8 @@ impl Apply for CommitMerge {
 
 impl Apply for Checksum {
     fn apply(self, _view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        // This command is alone in its log entry, so all replicas compute the checksum of the same
+        // state.
         let nonce = self.nonce;
         cx.side_effect = Some(SideEffect::ChecksumRequested { nonce });
         Ok(())

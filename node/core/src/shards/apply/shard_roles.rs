@@ -12,7 +12,9 @@
 //! standby has, and `Activate` allows writes.
 //!
 //! The meta group numbers the changes of roles with an *epoch*. The helpers below return none when
-//! their work is complete, and otherwise the reason why it is not.
+//! their work is complete, and otherwise the reason why it is not. After `Partial`, the caller
+//! sends the step again. `Diverged` means that the source's data does not fit the state, so only a
+//! new base backup helps.
 //!
 //! Invariants: an entry of the source is applied once, in the order of its log; a shard that was
 //! primary after its first step is never cleared, and replays nothing.
@@ -47,7 +49,8 @@ impl Apply for RunRoleStep {
     ) -> Result<RoleProgress, CommandError> {
         let RunRoleStep { slots, epoch, step } = self;
         let known = cx.role(view);
-        // The step is late, or a split has taken some of its slots away.
+        // The step is late, or a split has taken some of its slots away. A split takes only the
+        // upper slots, so the first slot needs no check.
         if epoch < known.epoch || slots.last > cx.slots.last {
             return Ok(RoleProgress::Outdated);
         }
@@ -238,6 +241,7 @@ fn catch_up(
     }
 
     if has_more {
+        // Only a deletion needs `from`. A replay continues after the index in `source`.
         return Some(RoleProgress::Partial { from: Bytes::new() });
     }
     // The archive omits the entries of Raft itself, so the last staged index may be less than this.

@@ -40,7 +40,8 @@ use crate::timeline::delivery::Mentions;
 use crate::timeline::system_message;
 use crate::view::View;
 
-/// The maximum number of entries among which a deletion looks for the last repliers.
+/// The maximum number of entries among which a deletion looks for the last repliers. It bounds the
+/// work of one command. Beyond it the summary may name too few repliers, but its count stays exact.
 const SCANNED_MAX: usize = 128;
 
 /// A thread, which may have no entry yet.
@@ -152,6 +153,7 @@ impl Thread {
     ) -> MessageRecord {
         let mut users = vec![entry.sender.clone()];
         if !entry.is_withheld {
+            // With a departure record, the root's sender has declined in advance (see `leave`).
             let has_left = |user: &UserId| self.keys().departures().get(view, user).is_some();
             users.extend(record.root_sender.clone().filter(|user| !has_left(user)));
             if let Mentions::Users(mentioned) = Mentions::of(&entry.content) {
@@ -234,6 +236,7 @@ impl Thread {
     }
 
     /// Ends the memberships that these users have, with an entry unless there are no users.
+    /// Without an `actor`, the cluster is the author of that entry.
     pub fn remove(
         &self,
         view: &mut impl View,
@@ -385,6 +388,7 @@ impl Thread {
         change: impl FnOnce(&mut ThreadSummary),
     ) {
         let keys = self.parent_keys();
+        // An ended parent, or a root that the retention has trimmed, has no summary to change.
         let has_root =
             |head: &ConversationHead| head.member_count > 0 && self.root > head.trimmed_through;
         if let Some(mut head) = keys.head().get(view).filter(has_root) {
@@ -404,6 +408,7 @@ pub(crate) fn is_counted(entry: &MessageRecord) -> bool {
 impl Apply for BeginThread {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let thread = Thread::of(&self.conversation).ok_or(CommandError::NoThreads)?;
+        // Only a check: it fails, for example, if the parent has ended.
         thread.head(view)?;
         // The record fails only while the root is offloaded and its sender is unknown. The router
         // has read that sender from the cold tier. Otherwise the command is a repetition, or not

@@ -60,6 +60,8 @@ fn set_row_timer(
 }
 
 /// When a listed row leaves the list, or another one is deleted.
+/// `last_at` is the activity by which the list sorts. `newest_at` is the latest date of all
+/// delivered entries.
 fn row_end(row: &ConversationRow) -> TimestampMs {
     let since = if row.is_listed() {
         row.last_at
@@ -92,6 +94,7 @@ pub(crate) fn expire_row(
         set_row_timer(view, cx, &user, &thread, &mut row, end);
     } else if !row.is_listed() && !chosen.has_draft && chosen.level(cx.at).is_none() {
         // The second step: delete the row, unless it stores a draft or a choice of notifications.
+        // `leave` deletes the row's unread records, which have keys of their own.
         unread::leave(view, &keys, &thread, &mut row);
         view.delete(&key);
         return;
@@ -105,6 +108,7 @@ pub(crate) fn expire_row(
             row: row.clone(),
             ..ConversationState::default()
         });
+        // The side effect pushes the change to connected devices. Others find the inbox entry.
         cx.side_effect = cx
             .with_deliveries
             .then(|| SideEffect::ConversationStateChanged {

@@ -36,6 +36,8 @@ fn take(view: &mut impl View, timer: Timer, at: TimestampMs) -> bool {
 }
 
 /// Runs [`Timer::CheckThreads`]. For a parent, it sets the timers of the threads from the root `first` on.
+/// For a thread, it checks that thread, and `first` only completes the timer's key. With a `user`,
+/// only that user's memberships are checked. `at` is the time in the key, and `cx.at` is now.
 pub(crate) fn check(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -80,6 +82,7 @@ pub(crate) fn check(
 }
 
 /// Whether the user can still read the root, and has a valid membership of the thread.
+/// A *visitor* may read the thread, but has not joined it.
 fn is_member(view: &impl View, thread: &Thread, user: &UserId, now: TimestampMs) -> bool {
     let access = thread.access(view, user, now);
     access.is_ok_and(|access| !access.member.is_visitor())
@@ -115,21 +118,26 @@ fn check_thread(
     head.rules = of_parent.rules.of_threads();
     let mut lost = match user {
         Some(user) => Vec::from_iter(keys.members().get(view, user).map(|_| user.clone())),
+        // A thread has at most `THREAD_MEMBERS_MAX` members, so one command can read all.
         None => keys.members().all().ids(view, usize::MAX),
     };
     lost.retain(|user| ends || !is_member(view, thread, user, cx.at));
+    // `None` is the actor: the cluster removes them, and no user.
     thread.remove(view, cx, &mut head, None, &lost);
 
     if ends {
         head.member_count = 0;
         // The search index and the application backend learn of the end from this entry.
         if let Some(last) = keys.messages().get(view, head.last_seq) {
+            // Each entry needs a sender, so this one borrows the last. Clients do not see it.
             let entry = Author::Cluster(&last.sender).entry(system_message::deleted);
             thread.announce(view, cx, &mut head, entry);
         }
         ended_groups::plan(view, cx, &thread.id);
         file_uses::release_all(view, cx, &thread.id);
     } else if user.is_none() && head.rules.retention != Retention::default() {
+        // A limit on the number of entries counts back from `retained_through`. The field is only
+        // valid under a retention limit, and the thread may just have inherited its first.
         head.retained_through = head.retained_through.max(head.last_message.seq);
         trim_timers::changed(view, cx, &keys, &mut head);
     }
@@ -155,6 +163,7 @@ pub(crate) fn add_mentioned(
     };
 
     // An edit notifies no user, so the first content counts. A deleted post has none.
+    // Edit 0 stores the content that the first edit has replaced.
     let first = keys.edit_records().get(view, (thread.root, 0));
     let content = first.map_or(post.content, |first| first.content);
     let Mentions::Users(mut users) = Mentions::of(&content) else {

@@ -16,8 +16,8 @@ use crate::timeline::delivery::Mentions;
 use crate::version::ClusterVersion;
 use crate::view::View;
 
-/// Handles a change after which a user, or with none any user, may have lost messages of a
-/// conversation. The caller saves `head`.
+/// Handles a change after which `user` may have lost access to messages of a conversation. `None`
+/// stands for any user. The caller saves `head`.
 pub(crate) fn access_changed(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -27,8 +27,8 @@ pub(crate) fn access_changed(
 ) {
     // Open conversations are rooms and broadcasts, which record no users.
     if cx.cluster_version() >= ClusterVersion::V2 && !head.is_open() {
-        // Each push of a reply has this number. A node that sees a new one checks the access of its
-        // watchers again.
+        // Each reply that goes to a node with watchers, streams that show the thread, has this
+        // number. A node that sees a new one checks their access again.
         head.access_epoch = head.access_epoch.wrapping_add(1);
         if head.has_threads {
             plan_check(view, cx, conversation, user);

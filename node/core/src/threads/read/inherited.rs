@@ -120,6 +120,7 @@ pub(crate) fn summary(
         // The count is 0 if the parent hides its members. A mention adds only a user of the parent,
         // so the number would tell whether that user is in it.
         let shows_members = allows(Role::Member, Action::ListMembers, head.rules);
+        // The head of a thread counts one more than its members; see `thread_head`.
         summary.member_count = head.member_count.saturating_sub(1) * u32::from(shows_members);
     }
     Some(summary)

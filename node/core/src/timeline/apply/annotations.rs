@@ -11,6 +11,8 @@
 //! Invariants: the reaction counts of a message, and the own reactions of its members, equal its
 //! reaction records; a deleted or trimmed message has no reactions and no pin, and a timer for the
 //! reaction records that remain; a conversation has at most [`PINS_MAX`] pins.
+//!
+//! Old log entries must apply as they did, so newer rules depend on the cluster version.
 
 use std::ops::ControlFlow;
 
@@ -35,6 +37,8 @@ use crate::version::ClusterVersion;
 use crate::view::View;
 
 /// The maximum number of reaction records that are deleted together with their message.
+/// A message may have a record for each member. Both limits bound how long one command delays the
+/// shard.
 const PURGED_AT_ONCE_MAX: usize = 32;
 /// The maximum number of reaction records that one timer deletes.
 const PURGED_BY_TIMER_MAX: usize = 1_024;
@@ -48,6 +52,8 @@ impl Apply for AnnotateMessage {
         let keys = ConversationKeys::new(&self.conversation);
         let head = threads::head(view, &self.conversation);
         let mut head = head.ok_or(CommandError::ConversationNotFound)?;
+        // This comes before all checks, so that a user who has left or is muted can still remove a
+        // reaction.
         if let Some(changed) = take_back(view, cx, &mut head, &self) {
             return Ok(changed);
         }
@@ -75,6 +81,7 @@ impl Apply for AnnotateMessage {
         if !(first..=head.last_seq).contains(&self.seq) {
             return Err(CommandError::MessageNotFound);
         }
+        // This rejects system messages and deleted ones. It reads bitmaps, and not the message.
         check_ordinary(view, &keys, self.seq)?;
 
         // Muted members cannot annotate either.
@@ -113,6 +120,8 @@ impl Apply for AnnotateMessage {
 
         let mut revision = annotations.revision;
         if is_changed {
+            // The head has a filter of all users who wrote or reacted here. Searches for a user's
+            // traces skip a conversation whose filter lacks the user.
             head.add_writer(reactor);
             revision = revise(view, cx, &keys, &mut head, self.seq, annotations);
             cx.save(view, &keys.head(), &head);
@@ -144,6 +153,8 @@ impl Apply for ImportAnnotation {
             reactor: None,
         };
         let (keys, seq) = (ConversationKeys::new(&change.conversation), change.seq);
+        // A conversation without members counts as missing. An import checks no rights, so it may
+        // annotate only imported messages.
         let head = keys.head().get(view).filter(|head| head.member_count > 0);
         let mut head = head.ok_or(CommandError::ConversationNotFound)?;
         if !(head.trimmed_through.next()..=head.imported_through).contains(&seq) {
@@ -236,6 +247,8 @@ fn react(
         return Ok(false);
     }
 
+    // A removal always finds a count, because the user's own list has the reaction. So `None` below
+    // is always an addition.
     // The message's count of this reaction. Only a reaction that is new to it meets the limits.
     let reactions = &mut annotations.reactions;
     let at = reactions.iter().position(|(other, _)| other == reaction);
@@ -387,6 +400,7 @@ fn purge(
     limit: usize,
 ) {
     let (mut records, mut next) = (Vec::new(), None);
+    // `false` scans in ascending order.
     view.scan(from, &keys.reactions_to(seq).to, false, &mut |key, _| {
         if records.len() == limit {
             next = Some(key.to_vec());

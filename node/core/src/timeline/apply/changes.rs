@@ -97,8 +97,11 @@ fn own_comment(
     head: &ConversationHead,
     change: &ChangeMessage,
 ) -> Result<Option<MessageRecord>, CommandError> {
+    // A comment is a reply in the thread of a post. A change without content is a deletion.
     let root = change.conversation.root();
     let is_comment = root.is_some_and(|(parent, _)| parent.is_posts());
+
+    // `may_have_writer` is false only for a user who has never written here.
     if !is_comment || change.content.is_some() || !head.may_have_writer(&change.actor) {
         return Ok(None);
     }
@@ -161,8 +164,11 @@ fn append_change_message(
     let keys = ConversationKeys::new(&conversation);
     cx.save(view, &keys.messages().key(seq), message);
     if let Some(thread) = Thread::of(&conversation).filter(|_| is_deleted && !message.is_withheld) {
+        // The root's summary stops counting the deleted reply.
         thread.discount(view, cx, &[&message.sender]);
     }
+
+    // In a support conversation, an agent who has left the team must not get the new entry.
     support::remove_departed_agent(view, cx, &conversation, head);
 
     // Inboxes must stop counting a deleted message as unread. A message that a large group has
@@ -248,6 +254,7 @@ impl Apply for ModerateMessage {
 }
 
 /// Deletes the content of a message without a request by a member, if `is_meant` returns true.
+/// `is_moderated` marks the deletion as a moderator's, unlike an expiry or a user's erasure.
 fn remove_content(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -275,6 +282,7 @@ fn remove_content(
         return;
     }
 
+    // Each entry needs a sender, so the message's own stands in. `None` names no actor.
     let sender = message.sender.clone();
     let system_message =
         NewEntry::system_message(sender, |_| system_message::message_deleted(None, seq));
@@ -283,6 +291,7 @@ fn remove_content(
 }
 
 /// Deletes the content, the former contents and the annotations of a message.
+/// `by` is the member who deletes it, if any. The caller saves `message` and `head`.
 fn clear_content(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -418,6 +427,8 @@ fn edit(
         return Err(CommandError::EditsLimit { max: EDITS_MAX });
     }
 
+    // `true` records that the new content uses its files. Those of the former content stay in use,
+    // because that content is kept.
     file_uses::set_content(view, cx, &keys, (change.seq, &content[..]), true);
     let former = EditRecord {
         until: cx.at,

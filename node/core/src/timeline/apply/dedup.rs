@@ -11,6 +11,7 @@
 //! So a timer finds the old ones through their messages, from `head.dedup_pruned_seq` on.
 //!
 //! Invariant: while a conversation has dedup records, `head.dedup_timer` names its newest timer.
+//! `Seq(0)` means that there is none.
 
 use std::ops::ControlFlow;
 
@@ -52,6 +53,7 @@ pub(crate) fn prune(
     at: TimestampMs,
 ) {
     let keys = ConversationKeys::new(conversation);
+    // `at` is the time for which the timer was set, and part of its key. `cx.at` is the present.
     view.delete(&keys.pruning(at, through));
     let Some(mut head) = keys.head().get(view) else {
         return;
@@ -73,12 +75,15 @@ pub(crate) fn prune(
         let id = message.client_message_id.as_ref();
         stale.push(id.map(|id| keys.dedups(&message.sender).key(id)));
         head.dedup_pruned_seq = seq;
+        // A send whose first attempt was not after this time counts as too old for a retry. Its
+        // record may be gone, even if the window has grown since.
         head.dedup_pruned_at = head.dedup_pruned_at.max(message.at);
         ControlFlow::Continue(())
     });
     stale.iter().flatten().for_each(|key| view.delete(key));
 
     // Continue at once if the limit has stopped the scan. Otherwise the newest timer sets the next.
+    // Old entries after `through` are left to a later timer.
     if next.is_some_and(|(seq, is_old)| is_old && seq <= through) {
         cx.set_job(view, &keys.pruning(cx.at, through));
     } else if head.dedup_timer == through {

@@ -101,6 +101,7 @@ pub(crate) fn append(
         (false, false) => classify(view, cx, keys, EntryClass::System, seq),
     }
     if countable {
+        // `true` records that this message uses its files.
         file_uses::set_content(view, cx, keys, (seq, &message.content[..]), true);
     }
     if message.is_withheld {
@@ -108,7 +109,8 @@ pub(crate) fn append(
         withhold(view, cx, keys, &message.sender, seq);
     }
 
-    // Both markers name the entry before the new one, so `head.last_seq` moves only after them.
+    // A new marker, of the outbox or of the webhooks, names the entry before this one. So
+    // `head.last_seq` moves only after both.
     let outbox = keys.outbox();
     if view.get(&outbox).is_none() {
         let marker = OutboxRecord {
@@ -121,6 +123,7 @@ pub(crate) fn append(
     }
 
     head.last_seq = seq;
+    // An imported message has its original time, which may be older than the last entry.
     head.last_at = head.last_at.max(at);
     head.last_message_id = message_id;
     head.add_writer(&message.sender);
@@ -197,6 +200,7 @@ pub(crate) fn mark_active(
     if this_week > head.active_week {
         let id = keys.conversation();
         let key = |week| SlotKeys(id.slot()).active().key((week, id.clone()));
+        // Weeks count from 1, so 0 means that the index does not have the conversation yet.
         if head.active_week > 0 {
             view.delete(&key(head.active_week));
         }

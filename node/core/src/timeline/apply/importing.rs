@@ -97,8 +97,8 @@ impl Apply for ImportMessage {
         }
         // One of the two users may have blocked the other before the conversation began.
         if is_new && let Some(mut relation) = keys.relation().get(view) {
-            // A visible message opens the conversation. `is_guarded` makes sends check the
-            // relation.
+            // The relation is *open* once a message has reached its recipient. Until then, and
+            // during a block, `is_guarded` makes each send check the relation.
             relation.is_open |= !message.is_withheld;
             head.is_guarded = relation.guards();
             cx.save(view, &keys.relation(), &relation);
@@ -125,6 +125,8 @@ fn imported_before(
     id: &ClientMessageId,
     next: Seq,
 ) -> Result<MessageSent, CommandError> {
+    // An offloaded message has no id to compare here. The error asks for its range to be brought
+    // back from the cold tier first.
     offloading::check_not_offloaded(view, keys, seq)?;
     match keys.messages().get(view, seq) {
         Some(message) if message.client_message_id.as_ref() == Some(id) => Ok(MessageSent {
@@ -148,6 +150,7 @@ fn store_edits(
     let changes = message.changes_mut();
     changes.edited_at = edits.at;
     for former in &edits.former {
+        // `true` records that the message uses the files of this former content.
         file_uses::set_content(view, cx, keys, (seq, &former.content[..]), true);
         cx.save(view, &keys.edit_records().key((seq, changes.edits)), former);
         changes.edits += 1;

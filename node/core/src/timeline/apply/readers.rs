@@ -7,6 +7,9 @@
 //! last made the group large or small.
 //!
 //! Invariant: a reader's positions never go back.
+//!
+//! A *room* and a *broadcast* have no list of members. A *visitor* is in a room although no member
+//! has added them. A user's *row* is the conversation's entry in their list, with the unread count.
 
 use super::entries::{current_member, delivered_through};
 use super::revisions::revise_record;
@@ -143,6 +146,8 @@ impl Apply for HideMessages {
         seqs.sort_unstable();
         for seqs in seqs.chunk_by(|a, b| SeqBlock::of(*a) == SeqBlock::of(*b)) {
             let key = keys.hidden(&user).key(SeqBlock::of(seqs[0]));
+            // Before it begins a new block, this deletes the user's blocks of entries that the
+            // retention has removed. The retention would have to scan the blocks of all users.
             large_groups::delete_trimmed_blocks(view, &head, keys.hidden(&user), &key);
             let mut block = key.get(view).unwrap_or_default();
             let before = block.clone();
@@ -154,11 +159,13 @@ impl Apply for HideMessages {
             }
         }
 
+        // Besides the single `seqs`, the command hides all entries through this one.
         let through = through.min(head.last_seq);
         let key = keys.readers().key(&user);
         let before = key.get(view).unwrap_or_default();
         let reader = ReaderRecord {
             hidden_through: before.hidden_through.max(through),
+            // Tells reads whether the user has any blocks.
             hides: before.hides || !seqs.is_empty(),
             ..before
         };

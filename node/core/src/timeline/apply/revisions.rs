@@ -5,6 +5,9 @@
 //! is in the index once, under its last revision. `head.evicted_revision` is the last revision that
 //! the full index has dropped. A device with an older one must read the messages again.
 //!
+//! The *head* is the conversation's main record. *Annotations* are what a message gains after it is
+//! sent, such as a pin. They have a record of their own.
+//!
 //! Invariant: the index has one record for each of the [`CHANGED_MESSAGES_MAX`] most recently
 //! changed messages that are not trimmed, and no others. Further changes of these evict nothing.
 
@@ -17,6 +20,7 @@ use crate::timeline::annotations::{CHANGED_MESSAGES_MAX, Revision};
 use crate::view::View;
 
 /// Gives a message the next revision in place of `before`. The caller saves `head`.
+/// `before` is the message's last revision: 0 if it has never changed, and so is not in the index.
 pub(crate) fn next_revision(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -34,6 +38,7 @@ pub(crate) fn next_revision(
         evict_oldest(view, keys, head);
     }
     head.revision.0 += 1;
+    // A change counts as activity in the index that lists conversations by their last active week.
     mark_active(view, keys, head, cx.at);
     let key = keys.revisions().key(head.revision);
     cx.save(view, &key, &RevisionRecord { seq });
@@ -77,7 +82,8 @@ pub(crate) fn revise_record(
     seq: Seq,
 ) -> Revision {
     let annotations = MessageAnnotations {
-        // The revision that `revise` is about to assign.
+        // The revision that `revise` is about to assign. Readers compare it with a record that they
+        // have read before, to learn that their copy is outdated.
         record_revision: Revision(head.revision.0 + 1),
         ..annotations_of(view, keys, seq)
     };

@@ -62,6 +62,7 @@ impl Apply for SendMessage {
 
         let (mut head, recipient_policy) =
             writable(view, cx.at, &keys, &conversation, &sender, can_message)?;
+        // The dedup record of an old send may be pruned, so its retry could store a second copy.
         if first_attempt.is_some_and(|first| is_past_window(&head, first, cx.at)) {
             return Err(CommandError::RetryTooOld);
         }
@@ -96,6 +97,8 @@ impl Apply for SendMessage {
         };
 
         update_for_kind(view, cx, &keys, &conversation, &head, &message, is_new);
+        // The head must be guarded while the users lack consent, or one blocks the other. Otherwise
+        // later sends would skip the relation. A changed relation decides, so it comes second.
         if is_new && conversation.is_direct() {
             head.is_guarded = recipient_policy.is_withheld;
         }
@@ -110,6 +113,7 @@ impl Apply for SendMessage {
             at: message.at,
         };
         cx.save(view, &dedup, &stored);
+        // This plans the pruning of dedup records. It may change the head, which is saved after it.
         dedup::plan(view, cx, &keys, &mut head);
         cx.save(view, &keys.head(), &head);
         cx.report_stored(conversation, stored.seq, message);
@@ -250,6 +254,7 @@ fn writable(
         None if conversation.is_broadcast() => {
             return Ok((ConversationHead::broadcast(), RecipientPolicy::default()));
         }
+        // `posts:<user>` begins with the first post of that user.
         None if conversation.author().as_ref() == Some(sender) => {
             return Ok((ConversationHead::posts(), RecipientPolicy::default()));
         }

@@ -5,6 +5,7 @@
 //!
 //! To *trim* is to delete the oldest entries. A retention limits their age (`days`), their number
 //! (`entries`), or both; 0 means no limit. `head.trim_at` is 0 while there is no timer.
+//! The functions change `head` only in memory, so the caller must save it.
 
 use crate::apply::{ApplyContext, DAY_MS, DEDUP_WINDOW_MIN_MS, DEDUP_WINDOW_MS};
 use crate::groups::settings::Retention;
@@ -52,6 +53,7 @@ pub(crate) fn plan(
 ) {
     // The limit on the number counts back from here. A system message about trimming must not move
     // it, or each trimming would cause the next one.
+    // `countable` is false for system messages.
     if message.countable || !system_message::is_trimming(&message.content) {
         head.retained_through = head.last_seq;
     }

@@ -58,6 +58,7 @@ pub(crate) fn trim(
     offloading::check_not_offloaded(view, &keys, first)?;
     let imported = first_imported(view, &keys, &head)?;
     view.delete(&keys.trimming(at));
+    // 0 means that no timer is set.
     head.trim_at = TimestampMs(0);
 
     let limits = Limits {
@@ -85,7 +86,8 @@ pub(crate) fn trim(
         let counted = trimmed.iter().filter(|(_, message)| is_counted(message));
         let senders = Vec::from_iter(counted.map(|(_, message)| &message.sender));
         thread.discount(view, cx, &senders);
-        // The last reply is gone, so the thread ends if its root is gone, too.
+        // The last reply is gone, so the thread ends if its root is gone, too. `None` checks the
+        // thread for all its users.
         if (first..=through).contains(&head.last_message.seq) {
             thread_triggers::plan_check(view, cx, &conversation, None);
         }
@@ -103,13 +105,17 @@ pub(crate) fn trim(
     }
 
     // The messages of a large group are in no inbox, except those from the time when it was small.
+    // That time ended at `resized_seq`.
     let was_in_inboxes = !head.is_large || first < head.resized_seq;
+    // No delivery ends the notifications of such messages, so a job does. Rooms and broadcasts are
+    // open: they have no list of members.
     if !was_in_inboxes && !head.is_open() {
         jobs::announce_removal(view, cx, &conversation, (first, through));
     }
     // Each entry needs a sender, so the first trimmed entry lends its own. The content names no
     // user.
     let system_message = NewEntry {
+        // Recipients count all entries through this one as read.
         reads: was_in_inboxes.then_some(through),
         ..NewEntry::system_message(trimmed.swap_remove(0).1.sender, |_| {
             system_message::trimmed(through)
@@ -217,6 +223,7 @@ impl Limits {
         let is_among_imports = self.imported.is_some()
             && seq > head.trimmed_through.next()
             && seq < head.imported_through;
+        // Runs are `TRIM_EVERY_MS` apart, so an entry may outlive its limit by that time.
         let later = TimestampMs(self.now.0 + TRIM_EVERY_MS);
         if is_among_imports || self.is_outnumbered(seq) {
             Some(later)
@@ -271,6 +278,7 @@ fn delete(
     if head.revision > Revision(0) {
         // A deleted message has its revision only in its record.
         let revision = annotations::clear(view, cx, keys, seq).max(message.changes().revision);
+        // The index of changes has only the revisions after `evicted_revision`.
         if revision > head.evicted_revision {
             view.delete(&keys.revisions().key(revision));
             head.changed_messages = head.changed_messages.saturating_sub(1);
@@ -288,6 +296,8 @@ fn delete(
         view.delete(&keys.awaiting_readers().key(seq));
         head.awaiting_readers -= 1;
     }
+
+    // The entry is the root of a thread, which may end with it.
     if head.has_threads
         && keys.threads().get(view, seq).is_some()
         && let Some(thread) = ConversationId::thread(&keys.conversation(), seq)

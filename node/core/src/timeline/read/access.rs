@@ -30,6 +30,7 @@ use crate::timeline::system_message;
 use crate::view::ReadView;
 
 /// Maximum number of the newest messages with a file among which a reader must see one.
+/// It bounds the work of one check. A user who hides all of these loses the file there.
 const FILE_USES_MAX: usize = 100;
 
 /// A user who wants to read a conversation. The user may have no access to it.
@@ -177,6 +178,7 @@ impl<'a, V: ReadView> Reader<'a, V> {
             // cannot, even if they handled the customer.
             let in_team = Reader::new(self.view, &team, self.user, self.now).access();
             in_team.map_err(|_| CommandError::NotAMember)?;
+            // With `joined_seq` 1, the agent sees the whole history and is no visitor.
             member.get_or_insert_with(|| MemberRecord::joined(Role::Member, Seq(1)));
         }
         let member = member.ok_or(CommandError::NotAMember)?;
@@ -373,6 +375,7 @@ impl<'a, V: ReadView> Reader<'a, V> {
     /// Those of [`Self::access`].
     pub fn read_check(&self) -> Result<ReadCheck, CommandError> {
         let Access { head, member } = self.access()?;
+        // The marker exists only while entries wait for delivery.
         let marker = ConversationKeys::new(self.conversation)
             .outbox()
             .get(self.view);

@@ -17,6 +17,7 @@ pub fn conversation(
     view: &impl ReadView,
     conversation: &ConversationId,
 ) -> Option<ConversationSummary> {
+    // These two serve all conversations. They add to a thread what it inherits from its parent.
     threads::summary(view, conversation, &threads::head(view, conversation)?)
 }
 
@@ -60,7 +61,8 @@ pub fn members_page(
     page
 }
 
-/// All members of a conversation by user id, including some who have left. Not for large groups.
+/// All members of a conversation by user id, including some who have left: their record stays until
+/// they have got the system message about it. It has no limit, so it is not for large groups.
 pub fn members_all(
     view: &impl ReadView,
     conversation: &ConversationId,

@@ -3,6 +3,9 @@
 //! These reads check no access, and include *unlisted* entries, such as the system message about an
 //! edit. They serve the cluster itself, the application backend and moderators. Reads for a user go
 //! through `Reader`.
+//!
+//! Old messages may have moved to the cold tier, an object store. These functions find those only
+//! if `view` is a `TieredView`.
 
 use std::ops::ControlFlow;
 
@@ -75,6 +78,7 @@ pub fn messages_page(
     let mut bytes = 0;
     range.reversed(backward).scan(view, |entry| {
         let seq = entry.id();
+        // The stored record lacks the conversation's id, which each encoded message repeats.
         let message_bytes =
             entry.value.len() + conversation.as_bytes().len() + MESSAGE_OVERHEAD_BYTES;
         let full = page.messages.len() >= query.limit || bytes + message_bytes > query.bytes_max;

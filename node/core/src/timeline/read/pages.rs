@@ -7,6 +7,11 @@
 //! themselves. *Unlisted* ones are system messages such as that about an edit, and *trimmed* ones
 //! were deleted by the retention. A *revision* is the number of a change in its conversation. An
 //! index has each changed message under its last revision, and evicts the oldest.
+//!
+//! The *hidden history* is the start of a timeline, which the user has hidden as a whole. The
+//! *head* is the conversation's record with its last entry and revision. The *cold tier* is an
+//! object store with old messages. Reads see no fixed snapshot: commands may be applied between two
+//! of them.
 
 use std::ops::ControlFlow;
 
@@ -226,8 +231,10 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
         })
     }
 
-    /// The newest message of a user through the entry `through`, which may be deleted.
+    /// The newest visible entry through `through` that is no system message. It may be deleted.
     pub fn preview(&mut self, through: Seq) -> Option<(Seq, MessageRecord)> {
+        // `last_message` is the newest entry that is no system message. Usually it is the answer,
+        // and no bitmap of classes is read.
         let last = self.head.last_message.seq;
         let seq = if last <= through && self.is_visible(last) {
             last

@@ -78,6 +78,7 @@ impl<'a, V: ReadView> HiddenMessages<'a, V> {
 }
 
 /// The read position of a member that the other members see.
+/// It is 0 if the member has no record.
 pub fn receipt(view: &impl ReadView, conversation: &ConversationId, user: &UserId) -> Seq {
     let key = ConversationKeys::new(conversation).readers().key(user);
     key.get(view).map_or(Seq(0), |reader| reader.read_seq)

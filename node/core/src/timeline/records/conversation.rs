@@ -5,6 +5,8 @@
 //! are *trimmed* when the retention deletes them. A *dedup record* answers the retry of a send. A
 //! *revision* is the number of a change of a message. These records are on disk, so their fields
 //! keep their order.
+//!
+//! `#[codec(default)]` only saves space: a default value then takes one flag and no further bytes.
 
 use std::cmp::Ordering;
 
@@ -133,7 +135,8 @@ pub struct ConversationHead {
     pub offload_at: Option<TimestampMs>,
     /// Some message has had a thread.
     pub has_threads: bool,
-    /// See [`crate::read::access_epoch`].
+    /// Changes whenever users may have lost access to this conversation's threads, so that nodes
+    /// check their watchers again. See [`crate::read::access_epoch`].
     #[codec(default)]
     pub access_epoch: u32,
 }
@@ -257,6 +260,8 @@ impl ConversationHead {
     /// was large then. Always true for an entry that changes the group's size.
     pub fn is_for_all_inboxes(&self, seq: Seq) -> bool {
         // Before the last change of size, the group had the other size.
+        // The size changes again only after `resized_seq` is delivered. So this is right for all
+        // undelivered entries, but may be wrong for older ones.
         match seq.cmp(&self.resized_seq) {
             Ordering::Less => self.is_large,
             Ordering::Equal => true,
@@ -340,6 +345,7 @@ impl MemberRecord {
     }
 
     /// The user is a visitor: no member has added them, or they have not joined the thread.
+    /// Real members join at an entry, and entries begin at 1.
     pub fn is_visitor(&self) -> bool {
         self.joined_seq == Seq(0)
     }

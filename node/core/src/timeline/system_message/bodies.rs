@@ -3,6 +3,9 @@
 //! The core cannot use the generated types, which would bring gRPC into it. Kinds whose fields have
 //! the same numbers and types share one struct here. A field without a `tag` has the number after
 //! the previous one. The encoded bytes are replicated state, so they must not change.
+//!
+//! prost omits an empty field unless it is `optional` or `required`. So a kind can use a struct
+//! with more fields than it has, and a change of these labels changes the bytes.
 
 use prost::Message;
 

@@ -32,7 +32,8 @@ impl Apply for ChangeProfile {
         let mut change = *self.change;
         let locked_for_all = change.locked_for_all.take();
         record.change(change);
-        // It is set if the user makes the change. No lock applies to the application backend.
+        // `locked_for_all` has the fields that the configuration locks for all users. It is set
+        // only if the user makes the change. No lock applies to the application backend.
         if let Some(locked_for_all) = &locked_for_all {
             // Only a change counts, so that a form can send all of its fields.
             let mut locked = locked_for_all.iter().chain(&before.locked_fields);
@@ -142,6 +143,7 @@ fn revoke_tokens(
 ) -> UserRecord {
     let before = read::user(view, &user);
     let record = UserRecord {
+        // The time only grows, so a late or repeated revocation makes no token valid again.
         tokens_revoked_before: before.tokens_revoked_before.max(Some(issued_before)),
         ..before.clone()
     };
@@ -190,6 +192,7 @@ fn delete_drafts(view: &mut impl View, cx: &mut ApplyContext<'_>, keys: &UserKey
 fn delete_scheduled(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId) {
     let keys = UserKeys::new(user);
     for (id, record) in keys.scheduled().all().records(view, usize::MAX) {
+        // `false` removes the message's uses of its files, which keep them from being deleted.
         file_uses::set_scheduled(view, cx, (user, &id), &record, false);
         view.delete(&keys.sending(record.scheduled.at, &id));
         view.delete(&keys.scheduled().key(id));

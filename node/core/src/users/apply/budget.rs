@@ -50,12 +50,15 @@ impl Apply for SpendBudget {
         let is_current =
             |budget: &BudgetRecord| cx.at.0.abs_diff(budget.since.0) < BUDGET_PERIOD_MS as u64;
         let (since, spent) = match key.get(view).filter(is_current) {
-            // A retry of the last expense costs nothing.
+            // A retry of the last expense costs nothing. Each expense in `last` has an id, so only
+            // a retry is equal. A retry after another expense is charged again.
             Some(budget) if budget.last.as_ref() == Some(&self.expense) => return Ok(()),
             Some(budget) => (budget.since, budget.spent.saturating_add(price)),
             None => (cx.at, price),
         };
 
+        // The command carries the limit, so all replicas decide alike. It counts strangers, bytes
+        // or reports. A rejected expense is not recorded.
         if spent > self.per_day {
             let until = since.later(BUDGET_PERIOD_MS);
             let max = u32::try_from(self.per_day).unwrap_or(u32::MAX);
@@ -92,6 +95,7 @@ impl Apply for CountInvitations {
         let mut changed = Vec::new();
         for user in self.invitees {
             let key = keys.contacted().key(&user);
+            // `SpendBudget` reads this record, too. Once it is saved, the invitee is no stranger.
             let mut record = key.get(view).unwrap_or_default();
             record.groups.retain(|recent| is_recent(recent.at, cx.at));
             if record

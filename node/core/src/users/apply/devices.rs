@@ -4,7 +4,8 @@
 //!
 //! The nodes report connections with `UpdateDevice`. A command only marks a device as offline; its
 //! side effect tells the device's node to end the stream. A *cursor* is the last inbox entry that a
-//! device has processed.
+//! device has processed. `cx.with_deliveries` is false on replicas that do not lead, because only
+//! the leader carries out side effects.
 //!
 //! Invariant: a user has at most [`DEVICES_MAX`] stored devices.
 
@@ -51,6 +52,7 @@ impl Apply for UpdateDevice {
             ) => {
                 let disconnected =
                     disconnect_others(view, cx, &user, &device, (&platform, concurrent_devices));
+                // A device that has only set a push target gets `first_at` now, like a new one.
                 let known = known.filter(has_connected).unwrap_or_else(|| DeviceRecord {
                     first_at: cx.at,
                     ..DeviceRecord::default()
@@ -133,7 +135,7 @@ fn has_connected(record: &DeviceRecord) -> bool {
 }
 
 /// Removes the least recently seen device if the user has too many to store `device`. Returns the
-/// user's other devices.
+/// user's other devices. It does not end a stream of the removed device.
 fn evict_for(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -209,6 +211,7 @@ pub(crate) fn disconnect_all(
     });
 }
 
+/// Tells the nodes of these devices to end their streams. It replaces any earlier side effect.
 fn report_disconnected(cx: &mut ApplyContext<'_>, user: UserId, devices: Vec<DeviceId>) {
     let has_side_effect = cx.with_deliveries && !devices.is_empty();
     cx.side_effect = has_side_effect.then_some(SideEffect::DevicesDisconnected { user, devices });

@@ -59,6 +59,7 @@ impl UserRecord {
     }
 
     /// Takes the new values. The caller checks locks and limits, and sets `changed_at`.
+    /// `locked_for_all` is only an input of that check, and is not stored.
     pub(crate) fn change(&mut self, change: ProfileChange) {
         let ProfileChange {
             name,
@@ -81,7 +82,8 @@ impl UserRecord {
     }
 }
 
-/// The number of a user's groups, or of the indexed ones. Users without any have no record.
+/// The number of a user's groups, or of the large groups whose name index has the user. Users
+/// without any have no record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct GroupCount {
     /// At least 1.

@@ -23,6 +23,7 @@ impl Apply for ChangeDeadLetter {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let ChangeDeadLetter { event, change } = self;
         let keys = SlotKeys(event.slot());
+        // Keys begin with the time, so finding an event reads the whole list, which is bounded.
         let mut stored = keys.dead_letters().all().ids(view, usize::MAX);
         let known = stored.iter().find(|(_, other)| *other == event);
         let status = match (change, known) {
@@ -59,6 +60,8 @@ fn next_evicted(stored: &[(TimestampMs, EventId)], new: &EventId) -> usize {
         let all = stored.iter().map(|(_, event)| event).chain([new]);
         all.filter(|event| event.timeline == *timeline).count()
     };
+    // `min_by_key` returns the first of equal items, the oldest. `max_by_key` would return the
+    // last.
     (0..stored.len())
         .min_by_key(|index| Reverse(count(&stored[*index].1.timeline)))
         .unwrap_or(0)
@@ -66,6 +69,7 @@ fn next_evicted(stored: &[(TimestampMs, EventId)], new: &EventId) -> usize {
 
 /// Whether the event is still unsent. Otherwise, this is a late command of an old leader: the event
 /// was accepted or stored since, and may already have been handled.
+/// A timeline without a marker has no unsent events.
 fn is_pending(view: &impl View, event: &EventId) -> bool {
     let marker = match &event.timeline {
         TimelineId::Conversation(conversation) => ConversationKeys::new(conversation).webhook(),

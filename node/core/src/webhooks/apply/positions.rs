@@ -47,6 +47,7 @@ impl Apply for AdvanceWebhooks {
                     (keys.webhook(), inbox::head(view, &keys).last.0)
                 }
                 TimelineId::Report(report) => {
+                    // A report has only one event, so its end is constant.
                     let markers = SlotKeys(report.slot).report_webhooks();
                     (markers.key(report.number), REPORT_CREATED_SEQ)
                 }
@@ -55,6 +56,8 @@ impl Apply for AdvanceWebhooks {
             let Some(known) = key.get(view) else {
                 continue;
             };
+            // `end` is read now, so an event that arrived during the send keeps the record.
+            // A late or repeated command never moves the position back.
             if *through >= end {
                 view.delete(&key);
             } else if *through > known.sent_through {

@@ -30,6 +30,8 @@ pub fn pending_webhook_timelines(
     let first = after.map_or(slots.first, TimelineId::slot);
     for slot in used_slots(view, slots, first) {
         let after = after.filter(|_| slot == first);
+        // `in_slot` identifies a record by its owner and its id in the table. A marker has no such
+        // id, which leaves `()`.
         let (after_conversation, after_user, after_report) = match after {
             None => (None, None, None),
             Some(TimelineId::Conversation(id)) => (Some((id.clone(), ())), None, None),
@@ -72,10 +74,12 @@ pub fn pending_webhook_entries(
     let record = key.get(view)?;
     let query = MessagesQuery {
         from: Seq(record.sent_through).next(),
+        // 0 means no upper bound.
         to: Seq(0),
         direction: Direction::Forward,
         limit,
         bytes_max,
+        // The backend is no member, so no entry is hidden from it.
         visible_from: Seq(1),
     };
     Some(messages_page(view, conversation, &query))
@@ -169,6 +173,8 @@ pub fn missed(
             NotificationLevel::All
         };
         let parent = crate::threads::read::inherited::inherited_setting(view, user, &conversation);
+        // A higher level allows more notifications. `parent` is the setting that a thread inherits,
+        // and `All` is the default level.
         if row.notification_level(parent, &missed.settings, NotificationLevel::All, now) < needed {
             continue;
         }

@@ -4,6 +4,9 @@
 //! so frames of one byte could each hold a whole buffer. A copy can be charged exactly. In exchange,
 //! flow control no longer stops the client: its stream fails when the user's budget is full.
 //!
+//! The *budget* is the memory that all requests of one user may hold on this node. To *charge*
+//! bytes is to count them against it.
+//!
 //! Owner of the state: the [`BacklogBody`]. Its task ends with it.
 
 use std::collections::VecDeque;
@@ -80,6 +83,7 @@ impl BacklogBody {
 }
 
 /// Copies a body until it ends or the backlog is full.
+/// The reference is weak, so a dropped body frees its charge before the abort reaches this task.
 async fn fill(backlog: Weak<Mutex<Backlog>>, mut body: Body) {
     loop {
         let frame = body.frame().await;
@@ -88,6 +92,7 @@ async fn fill(backlog: Weak<Mutex<Backlog>>, mut body: Body) {
         };
         let mut backlog = backlog.lock();
         match frame {
+            // A frame without data has trailers. They are dropped.
             Some(Ok(frame)) => backlog.push(frame.data_ref().map_or(&[], |data| data)),
             Some(Err(status)) => backlog.end = Some(Err(status)),
             None => backlog.end = Some(Ok(())),

@@ -43,6 +43,7 @@ pub(super) struct BodyLimit {
 pub(super) struct LimitedBody {
     inner: Body,
     limit: BodyLimit,
+    /// The call's share of its caller's budget, the memory that this caller may hold on the node.
     permit: Arc<Permit>,
     received_bytes: usize,
     /// Set when the body first has to wait; most never do.
@@ -156,7 +157,8 @@ pub(super) struct PacedBody {
     inner: Body,
     pacer: Pacer,
     counter: MessageCounter,
-    /// False until the first read, so that a rejected stream adds no debt.
+    /// False until the first read, so that a rejected stream adds no debt. The first read pays in
+    /// advance and waits for the user's debt, so that a new stream does not escape a pause.
     has_begun: bool,
     pause: Option<Pin<Box<Sleep>>>,
 }
@@ -189,6 +191,7 @@ impl http_body::Body for PacedBody {
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
         {
+            // These bytes pass now; their debt delays the next read.
             let messages = self.counter.count(data);
             let until = self.pacer.charge(messages, data.len());
             self.pause = until.map(|until| Box::pin(sleep_until(until)));

@@ -112,6 +112,8 @@ impl Drop for RequestBody {
 pub async fn serve_http1(listener: GuardedListener, app: Guard<Router>) {
     loop {
         let (mut stream, app) = (listener.next().await, app.clone());
+        // Only the web port also serves HTTP/2. The detection waits for the client's first bytes,
+        // so it runs in a task, and does not delay the next connection.
         if app.port != PortKind::Web {
             spawn(stream, app);
             continue;
@@ -134,7 +136,8 @@ fn spawn(stream: GuardedStream, app: Guard<Router>) {
         let (mut connection, mut app) = (connection.clone(), app.clone());
         async move {
             connection.read_forwarded_for(request.headers());
-            // A client whose calls keep failing runs out of read credit, and waits here.
+            // Read credit is what a connection may still send without a successful response. A
+            // client whose calls keep failing runs out of it, and waits here.
             connection.pay_for_call().await;
             request.extensions_mut().insert(connection);
             app.call(request).await
@@ -153,6 +156,7 @@ async fn serve<F>(
     let limit = allowance.clone();
 
     let answer = service_fn(move |request: Request<Incoming>| {
+        // Each request starts afresh, so a large body saves no allowance for a later request.
         allowance.set(FRAMING_BYTES_MAX);
         let allowance = allowance.clone();
         let has_ended = Arc::new(AtomicBool::new(request.body().is_end_stream()));

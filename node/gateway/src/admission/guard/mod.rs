@@ -210,10 +210,12 @@ fn take_permit(
     caller: &mut Option<Result<Caller, Failure>>,
 ) -> Result<Arc<Permit>, Failure> {
     let info = request.extensions().get::<ConnectionInfo>();
+    // `begin` counts the call on its connection, which keeps that connection open.
     let begin = |client: Client<'_>| info.map(|info| info.connection().begin_call(client));
     let budgets = &admission.budgets;
-    // Anonymous calls are limited only if they can stay open. An error of the web port can: unlike
-    // one of gRPC it has a body, which flow control can hold back.
+    // Anonymous calls are limited only if they can stay open. A watch of the health service can. So
+    // can an error of the web port: unlike one of gRPC it has a body, which flow control can hold
+    // back.
     let may_last = kind.is_health || (kind.is_http2 && !kind.is_grpc);
 
     Ok(match &*caller {
@@ -233,6 +235,7 @@ fn take_permit(
                 admitted => admitted?,
             }
         }
+        // Application backends, operators and development mode: only their bytes are limited.
         Some(Ok(caller)) => {
             let holder = match (caller, request.headers().get(USER_METADATA_KEY)) {
                 // In development mode a user names themselves.

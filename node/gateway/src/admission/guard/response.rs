@@ -6,6 +6,9 @@
 //! A gRPC error has no body, only headers. So the value of its header `grpc-status` owns the count.
 //! A successful response gives its connection *read credit*: the right to send further frames and
 //! calls.
+//!
+//! The *budget* limits the memory that a caller's buffers take on this node. A [`Charge`] is the
+//! share of one buffer, and a [`Permit`] counts an admitted call. Both end when they are dropped.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -63,6 +66,7 @@ pub(super) struct ResponseBody {
     connection: Option<Arc<Connection>>,
     /// Whether the response lets the node read more from its connection.
     earns_credit: bool,
+    /// Whether a part has earned credit. The first one also returns the cost of the call.
     has_begun: bool,
 }
 
@@ -76,6 +80,7 @@ impl ResponseBody {
         count_error(response.headers_mut(), connection.as_deref());
         // A read has changed nothing, so an error may replace its response.
         let may_reject = port == PortKind::Grpc && method.is_some_and(Method::is_read);
+        // Credit pays for work that no rate limit counts, so only a priced call earns it back.
         // Only the methods of the API have rate limits; files and server reflection do not.
         let earns_credit = method.is_some() && response.status().is_success();
         response.map(|inner| {

@@ -366,6 +366,7 @@ static FORWARDED_MESSAGE: Part = part(
         ),
         field(3, "content", Required, Kind::Content),
         field(4, "source", Optional, Kind::Part(&FORWARD_SOURCE)),
+        // A client may send the mark, but the node keeps it only after it has checked the original.
         field(5, "verified mark", Optional, Kind::Number { max: 1 }),
     ],
 );

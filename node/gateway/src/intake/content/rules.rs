@@ -10,7 +10,8 @@ use carillon_proto::v1::attachment::Kind;
 use carillon_proto::v1::text_style::Style;
 use carillon_proto::v1::{Attachment, Content, Emphasis, TextStyle};
 
-/// Checks a content whose fields are valid and whose depth is limited.
+/// Checks a content whose fields are valid and whose depth is limited. It calls itself for
+/// forwarded messages, and only that limit ends the recursion.
 pub(super) fn check(content: &Content) -> Result<(), Failure> {
     if content.text.is_empty() && content.attachments.is_empty() {
         return Err(invalid("the content has neither a text nor attachments"));

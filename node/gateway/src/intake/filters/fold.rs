@@ -19,7 +19,8 @@ use icu_properties::{CodePointMapData, CodePointSetData};
 
 /// Length of a percent escape such as `%41`, in bytes.
 const ESCAPE_BYTES: usize = 3;
-/// Ligatures of whole phrases. They stay, because folding would multiply a text by up to 18.
+/// Ligatures of whole phrases. They stay, because folding would multiply a text by up to 18. Any
+/// other character folds to at most six, as a test checks. That bounds the matcher's work.
 const PHRASES: [char; 2] = ['\u{FDFA}', '\u{FDFB}'];
 
 /// A text in the compared form, with the way back to its source.
@@ -48,6 +49,8 @@ impl<'a> Folded<'a> {
 
         let (mut text, mut pieces) = (String::with_capacity(source.len()), Vec::new());
         let mut piece = String::new();
+        // Decoding comes first, so that an escaped invisible character is dropped, too. It runs
+        // once: `%2561` becomes `%61`.
         let visible =
             decoded(source).filter(|(_, one)| !is_invisible(*one) && !is_decoration(*one));
         let mut visible = visible.peekable();

@@ -34,6 +34,7 @@ impl Key {
                 Err(Failure::argument_limit("filter_bytes_max", max, actual))
             }
             Some(Pattern::Word(word)) => {
+                // Folding may keep the case of ASCII, which the matcher ignores. A key must not.
                 let folded = Folded::new(word).as_str().trim().to_ascii_lowercase();
                 // All unassigned characters fold to the replacement character, so a word with one
                 // would match all others, too.
@@ -61,6 +62,7 @@ pub(super) struct FilterList(pub BTreeMap<Key, v1::Filter>);
 
 impl FilterList {
     /// Decodes a stored list. Skips a filter that the Unicode tables of this release reject.
+    /// So one such filter does not disable all others. The next change stores the list without it.
     pub fn decode(list: Bytes) -> Result<Self, Failure> {
         let filters = decode(list)?.into_iter();
         let keyed = filters.filter_map(|filter| Some((Key::of(&filter).ok()?, filter)));

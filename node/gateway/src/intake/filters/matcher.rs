@@ -54,6 +54,7 @@ impl Matcher {
             patterns.push(pattern);
             filters.push(filter);
         }
+        // Folding returns plain ASCII unchanged to save a copy, so the automaton ignores its case.
         let automaton = AhoCorasick::builder()
             .ascii_case_insensitive(true)
             .build(patterns)
@@ -124,7 +125,8 @@ impl Matcher {
         }
     }
 
-    /// Answers `TestFilters`.
+    /// Answers `TestFilters`, with which a moderator tries a text. Positions count UTF-16 units,
+    /// like the styles of a message.
     pub fn test(&self, text: String) -> v1::TestFiltersResponse {
         let units = |part: &str| part.encode_utf16().count() as u32;
         let describe = |(index, range): (usize, Range<usize>)| v1::FilterMatch {

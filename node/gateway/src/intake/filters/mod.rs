@@ -64,7 +64,8 @@ impl Filters {
         }
     }
 
-    /// Whether the filters are known, and there are none or `passes` is true for them.
+    /// Whether the filters are known, and there are none or `passes` is true for them. It is a fast
+    /// path that never waits. False is no rejection: the caller must then run the whole check.
     pub fn allow(&self, passes: impl FnOnce(&Matcher) -> bool) -> bool {
         let compiled = self.compiled.borrow();
         let matcher = compiled.as_ref().map(|(_, matcher)| &**matcher);
@@ -183,8 +184,10 @@ impl Filters {
                 version = (version + 1).max(now().0.unsigned_abs());
             }
 
-            // The shard saves the list only if it still has the version `replaces`. The command
-            // runs even if nothing changes: the shard then stops a late attempt of this call.
+            // The shard saves the list only if it still has the version `replaces`. The reply has
+            // one item: whether the shard has exactly this record now.
+            // The command runs even if nothing changes, so that the shard records the call's
+            // idempotency key. A late attempt of this call then cannot undo a later change.
             let filters = FiltersRecord { version, list };
             let command = SaveFilters { replaces, filters };
             if self.shards.execute(&command, deadline).await?.accepted != [true] {
@@ -249,6 +252,9 @@ impl Filters {
     async fn publish(&self, filters: &FiltersRecord, deadline: Instant) -> Result<(), Failure> {
         let meta = self.cluster.meta();
         let published = meta.filters.as_ref().map_or(0, |known| known.version);
+
+        // After a restore even version 0, the empty list, is published: `follow` waits for a
+        // record.
         if published < filters.version || meta.lacks_filters() {
             let filters = filters.clone();
             let reply = self

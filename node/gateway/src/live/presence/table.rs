@@ -35,7 +35,7 @@ pub(super) struct SharedPresence {
     /// As the user sees it.
     unfiltered: v1::Presence,
     hides_presence: bool,
-    /// The hashes of the blocked users' ids.
+    /// The hashes of the blocked users' ids. A collision could only hide the user from a reader.
     blocked: Box<[u64]>,
 }
 
@@ -77,7 +77,7 @@ impl SharedPresence {
 
 /// The result of the last read of a user.
 pub(super) struct KnownPresence {
-    /// `None`: each watcher needs a read of its own.
+    /// `None`: each watcher needs a read of its own, as when the user has blocked too many to list.
     pub shared: Option<SharedPresence>,
     /// The devices whose records name a node.
     pub locations: Vec<DeviceLocation>,
@@ -392,7 +392,8 @@ impl<S: Clone> PresenceTable<S> {
     }
 
     /// Takes the result of a read for one stream; `None` if it has failed. Returns the presences that
-    /// the stream does not have. They count as sent.
+    /// the stream does not have. They count as sent. `read` has one presence for each of `users`,
+    /// in the same order.
     pub fn finish_read(
         &mut self,
         stream: u64,

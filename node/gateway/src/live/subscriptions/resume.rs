@@ -188,6 +188,8 @@ impl Subscriptions {
         let mut backoff = SETTLE_BACKOFF;
         loop {
             tokio::time::sleep(backoff.next_wait()).await;
+            // A query without topics only asks for `is_settled`. `false`: no inboxes of this node
+            // follow.
             let (_, answer) = self.ask_for_changes(slots, None, Vec::new(), false).await?;
             if answer.is_settled {
                 return Ok(());
@@ -227,6 +229,7 @@ impl Subscriptions {
     }
 
     /// Resumes topics of one priority in batches, at least one, and marks those that may have changed.
+    /// `since` is the log index through which this node has the changes; `None` if that is unknown.
     async fn resume_topics(
         &self,
         slots: SlotRange,
@@ -325,6 +328,8 @@ impl Subscriptions {
             let mut change = PendingChange::default();
             match &topic {
                 Topic::Inbox(_) => {
+                    // `announce` tells all listeners the inbox's end, so that they notice missing
+                    // entries.
                     let (waiter, head) = oneshot::channel();
                     (change.announce, change.waiters) = (true, vec![waiter]);
                     inbox_heads.push(head);

@@ -37,7 +37,8 @@ pub(super) struct Schema {
     indexes: HashMap<String, usize>,
 }
 
-/// The fields of a message type, each at the index of its number.
+/// The fields of a message type, each at the index of its number. Unused numbers are `None`, so a
+/// large field number makes a large table.
 type Table = Vec<Option<Field>>;
 
 struct Field {
@@ -55,6 +56,8 @@ struct Field {
     oneof_name: String,
 }
 
+/// How a field holds its values. `Implicit` and `Explicit` are protobuf's kinds of field presence:
+/// only an explicit field can tell "unset" from its default.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Shape {
     /// One value, which is omitted if it is the default.

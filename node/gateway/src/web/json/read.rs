@@ -72,7 +72,7 @@ impl Reader<'_> {
     ) -> Result<(), E> {
         encode_key(field.number, WireType::LengthDelimited, &mut self.encoded);
         let start = self.encoded.len();
-        // Reserve one byte for the length, which is enough up to 127. A longer value is moved back.
+        // Reserve one byte for the length, which is enough up to 127. A longer value is shifted.
         self.encoded.push(0);
         fill(self)?;
         let value = start + 1..self.encoded.len();
@@ -129,6 +129,7 @@ impl<'de> Visitor<'de> for Object<'_, '_> {
             if !map.next_value_seed(Nullable(reader, field))? {
                 continue;
             }
+            // An `optional` field has a `oneof` of its own, so its repetition is an error, too.
             if oneofs & field.oneof_bit != 0 {
                 let name = &field.oneof_name;
                 let message = format!("multiple fields provided for oneof '{name}'");
@@ -226,6 +227,7 @@ impl<'de> Visitor<'de> for Nullable<'_, '_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<bool, A::Error> {
         // The entries are sorted by key, so that equal maps have equal bytes.
+        // `Schema` accepts only maps from strings to strings.
         let mut entries = BTreeMap::<String, String>::new();
         while let Some((key, value)) = map.next_entry()? {
             entries.insert(key, value);

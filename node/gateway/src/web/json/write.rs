@@ -6,6 +6,10 @@
 //! Each message therefore takes two steps. `scan` lists its encoded values as *items*, and `object`
 //! sorts them by field and writes them. Nested messages use the end of the same list, which saves
 //! allocations. Each value is followed by a comma, and `close` removes the last one.
+//!
+//! A `Table` has the fields of a message type, each at the index of its number. The fields of a
+//! `oneof` share one `oneof_bit`, which is 0 for all others. The schema admits only maps from
+//! strings to strings, and only the types in `Type`.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -92,6 +96,8 @@ impl<'a> Writer<'a> {
     fn object(&mut self, start: usize, depth: u32) -> Result<()> {
         ensure!(depth <= DEPTH_MAX, "the message is nested too deeply");
         self.drop_replaced_choices(start);
+        // The sort must be stable: the order of a field's items decides its last value, and is the
+        // order of a list.
         self.items[start..].sort_by_key(|item| item.field.number);
         self.json.push(b'{');
         let mut next = start;

@@ -22,6 +22,7 @@ use crate::fanout::batch::{BATCH_ITEMS_MAX, BatchHeader, BatchWriter};
 /// Maximum size of the batches that are kept for one shard. Their items fit into one batch.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 /// Number of checks without a batch after which an empty one asks for the kept ones.
+/// A check is a call of `check_kept`, about four times a second. So this is about one second.
 const IDLE_CHECKS_MAX: u32 = 4;
 
 /// What the fan-out keeps of a batch.
@@ -56,7 +57,8 @@ pub(super) struct Destination {
     pub in_flight: Option<Batch>,
     /// When the last batch was sent, in the ticks of `Overload`.
     pub sent_at_tick: u64,
-    /// The collected batch waits for no round: it has missed one, or follows a full batch.
+    /// The collected batch goes out as soon as none is in flight: a round has come since its first
+    /// item, or it follows a full batch.
     pub is_overdue: bool,
     /// The batch in flight was rejected because users have moved. Its entries are sent again after
     /// the next reroute.
@@ -155,6 +157,7 @@ impl Destination {
     }
 
     /// Puts the kept batches before the one in flight, whose buffer is lost. Returns what to send now.
+    /// `None` after a reroute, which sends these entries again in any case.
     pub fn repeat(&mut self, overload: &Overload) -> Option<Bytes> {
         let mut batch = self.in_flight.take().filter(|batch| !batch.is_outdated)?;
         let (mut writer, mut items) = (BatchWriter::default(), Vec::new());

@@ -11,6 +11,10 @@
 //!
 //! Time passes in ticks. A tick is *busy* if a destination has applied a batch while more deliveries
 //! waited than the next one can take. The backlog after 10 busy ticks is compared with that after 5.
+//!
+//! *Heavy* deliveries are those that the window limits. `blocked` has the conversations that wait
+//! for the next round, mostly because a batch is full. A conversation *lags* for as long as it
+//! waits in a queue or for a read of its entries.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -46,8 +50,8 @@ pub(super) struct Overload {
 }
 
 impl Overload {
-    /// Whether more than a burst waits. The window must then follow the latency of commits, which a
-    /// delivery buffer would hide.
+    /// Whether more than a burst waits. The window must then follow the latency of commits. So
+    /// batches no longer allow a destination to buffer them, which would hide that latency.
     pub fn is_lasting(&self) -> bool {
         self.busy_ticks >= BURST_TICKS
     }
@@ -94,6 +98,8 @@ impl FanoutState {
             }
             _ => {}
         }
+        // Each calm tick subtracts one. So the cap ends an overload after about `CALM_TICKS`,
+        // however long it has lasted.
         self.overload.busy_ticks = (self.overload.busy_ticks + 1).min(OVERLOAD_TICKS + CALM_TICKS);
     }
 

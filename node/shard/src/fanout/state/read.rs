@@ -87,7 +87,8 @@ pub trait Source {
 pub struct Read {
     pub(super) shard: ShardId,
     pub(super) item: ItemRef,
-    /// The recipients of the previous message, if they are known.
+    /// The recipients of the previous entry. The state keeps them only after an entry that
+    /// [`is_for_all`], and never for a thread. So the members have not changed since.
     pub(super) cached: Option<Arc<Recipients>>,
     /// For a large or busy conversation: its reservation in the limit of deliveries.
     pub(super) turn: Option<Turn>,
@@ -112,6 +113,7 @@ pub(super) fn is_for_all(record: &MessageRecord) -> bool {
 
 impl Read {
     /// Reads the entry, which may wait for the disk. `None` if that is not possible now.
+    /// The conversation then tries again after the next round of batches.
     pub fn run(&self, source: &impl Source) -> Option<(MessageRecord, Prepared)> {
         let record = source.message(self.shard, &self.item.conversation, self.item.seq)?;
         let prepared = self.prepare(&record, source)?;

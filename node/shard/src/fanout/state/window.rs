@@ -4,7 +4,8 @@
 //!
 //! A conversation is *heavy* if it has many recipients or many pending deliveries. An entry is
 //! *dispatched* once it is in the batches for its recipients' shards. *Room* is the unused part of
-//! the window.
+//! the window. The *outbox* is the shard's stored queue of entries to deliver. A *turn* lets one
+//! conversation read its next entry from there, and dispatch it.
 //!
 //! A delivery is one entry for one user. Its cost varies a hundredfold with the size of the store,
 //! so the size of the window follows the latency of the batches.
@@ -106,6 +107,7 @@ impl Window {
     /// The approximate number of turns that can start now.
     pub fn ready_turns(&self, used: usize) -> usize {
         self.waiting.values().next().map_or(0, |(_, first)| {
+            // It rounds up, because any room admits a whole entry.
             let fitting = self.room(used).div_ceil(first.deliveries);
             fitting.min(self.waiting.len())
         })
@@ -136,6 +138,7 @@ impl Window {
         let size = match latency {
             BatchLatency::High => self.size.saturating_sub(deliveries / 2),
             BatchLatency::Low if self.is_limiting(used) => self.size + deliveries / 4,
+            // A window that limits nothing must not grow: no batch has tested the larger size.
             BatchLatency::Low => self.size,
         };
         self.size = size.clamp(SIZE_MIN, SIZE_MAX);

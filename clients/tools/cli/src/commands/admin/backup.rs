@@ -318,6 +318,7 @@ fn list(found: &proto::ListBackupsResponse, output: Output) -> anyhow::Result<()
         let (cluster, called) = (&backup.cluster_id, &backup.cluster_name);
         let cells = [cluster, called, &backup.name].map(|text| format::printable(text));
         let verified = match backup.verified_at_ms {
+            // A failed verification resets the time to 0.
             0 if backup.damaged => "DAMAGED".to_owned(),
             0 => "no".to_owned(),
             at_ms => format::format_time(at_ms),
@@ -350,6 +351,7 @@ async fn verify(
     let VerifyArguments { name, cluster } = arguments;
     let mut all = complete_backups(admin, &store, cluster.as_deref()).await?;
     all.retain(|backup| name.as_ref().is_none_or(|name| *name == backup.name));
+    // The list is sorted, so this is the newest match.
     let backup = all.pop().ok_or_else(|| {
         crate::failure::advised(
             "this cluster has no such backup",
@@ -358,6 +360,7 @@ async fn verify(
     })?;
     let (name, lost) = (backup.name, backup.lost_segments.len());
 
+    // For an empty cluster ID, the node uses the directory of its own new backups.
     let request = proto::VerifyBackupRequest {
         store,
         cluster_id: cluster.unwrap_or_default(),
@@ -522,6 +525,7 @@ async fn delete(
 }
 
 /// Returns the names of the backups to delete. `all` is sorted, oldest first.
+/// A backup goes only if it is both before the last `keep_last` and older than `keep_within`.
 fn backups_to_prune(
     all: &[proto::Backup],
     keep_last: u32,

@@ -53,6 +53,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let mut canary = current(admin).await?;
     if arguments.node.is_some() || arguments.clear {
+        // With `--clear` there is no node, and a request without a canary ends the current one.
         let request = proto::SetCanaryRequest {
             duration_s: u32::try_from(arguments.duration.as_secs())?,
             canary: arguments.node.map(|node_id| proto::Canary {

@@ -115,6 +115,8 @@ async fn compare(
             shard_id: shard.shard_id,
         };
         match admin.call(request).await {
+            // `consistent` means that all replicas have answered with the same checksum, at the
+            // same log index. So a missing answer must be told from a difference.
             Ok(answer) if answer.consistent => {}
             Ok(answer) if answer.replicas.len() < shard.replicas.len() => {
                 let (said, all) = (answer.replicas.len(), shard.replicas.len());

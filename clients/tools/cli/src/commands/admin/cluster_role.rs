@@ -70,6 +70,7 @@ pub struct DemoteArguments {
 
 /// Describes the role of a cluster; `None` for an ordinary primary cluster.
 pub(super) fn role_line(cluster: &proto::GetClusterResponse) -> Option<String> {
+    // A promotion only describes the past, so the present role goes first.
     let standby = cluster.standby.as_ref().map(standby_line);
     let demotion = || cluster.demotion.as_ref().map(demotion_line);
     let promotion = || cluster.promotion.as_ref().map(promotion_line);
@@ -199,6 +200,8 @@ pub async fn demote(
     }
 
     let cluster = wait(admin, output, is_settled).await;
+    // A settled demotion after a cancellation means that the cluster has not resumed. No
+    // demotion after a request for one means that another caller has cancelled it.
     match &cluster.demotion {
         Some(demotion) if arguments.cancel => Err(advised(
             format!("the cluster stays {}", demotion_line(demotion)),
@@ -281,6 +284,7 @@ async fn wait(
             Err(error) => error.to_string(),
         };
 
+        // The spinner hides itself without a terminal, so lines replace it there.
         if output == Output::Table && bar.is_hidden() && Instant::now() >= report_at {
             report_at = Instant::now() + REPORT_INTERVAL;
             // The wait does not depend on a reader of the progress.

@@ -62,6 +62,8 @@ pub async fn run(
     let failed = |error| failure::interrupted(error, &doing);
     let mut progress = admin.start(request).await.map_err(failed)?;
     let bar = output::progress_bar(output, SLOTS.into(), "{bar:32} {percent}%  {msg}");
+
+    // Each response has the totals so far, so the last one is the result.
     let mut last = proto::EraseUserResponse::default();
     while let Some(now) = progress.next().await.map_err(failed)? {
         last = now;
@@ -92,6 +94,7 @@ pub async fn run(
 }
 
 /// Fails if the erasure has skipped lost segments, because a repair restores their messages.
+/// `segments_damaged` counts failed rewrites, and `ranges_lost` the ranges that no scan could read.
 fn check_segments(last: &proto::EraseUserResponse) -> anyhow::Result<()> {
     if last.segments_damaged == 0 && last.ranges_lost == 0 {
         return Ok(());

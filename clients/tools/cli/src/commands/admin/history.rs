@@ -35,6 +35,7 @@ pub async fn metrics(
     arguments: &MetricsArguments,
     output: Output,
 ) -> anyhow::Result<()> {
+    // The zeros ask for the whole hour, and for the whole cluster.
     let request = proto::GetMetricHistoryRequest {
         since_ms: 0,
         node_id: arguments.node.unwrap_or(0),
@@ -82,6 +83,7 @@ pub async fn load(
     let request = proto::GetLoadRequest {
         // The response also has the load of each minute since this time. Only JSON shows that.
         since_ms: if output == Output::Json { 0 } else { i64::MAX },
+        // The zeros ask for the default resolution of those minutes, and for all shards.
         slots_per_cell: 0,
         shard_id: arguments.shard.unwrap_or(0),
     };

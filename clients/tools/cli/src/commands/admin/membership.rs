@@ -149,6 +149,7 @@ pub async fn drain(
         set.with_context(|| format!("cannot {action} {selector}"))?;
     }
 
+    // `--status --wait` waits for an operation that was started earlier.
     if options.status && !options.wait {
         show_drain(admin, selector, output).await?;
         return Ok(ExitCode::SUCCESS);
@@ -192,6 +193,8 @@ pub(super) async fn warn_of_client_capacity(admin: &AdminClient) -> std::io::Res
     })
 }
 
+/// Shows the progress once. `NodeState::Unspecified` asks only for that; with a target state, the
+/// cluster would also say what that state would break.
 async fn show_drain(
     admin: &AdminClient,
     selector: &NodeSelector,
@@ -387,6 +390,7 @@ pub async fn moves(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
             "started at",
         ];
         let mut table = output::table(&columns);
+        // 0 means no node: a move may only add a replica, or only remove one.
         let node = |node: u64| match node {
             0 => "-".to_owned(),
             node => format!("node {node}"),

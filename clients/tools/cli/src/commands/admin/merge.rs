@@ -93,6 +93,7 @@ pub async fn run(
             ),
         })?;
     }
+    // A cancelled merge has the same exit code as one that still runs. The output tells them apart.
     Ok(if outcome == Outcome::Merged {
         ExitCode::SUCCESS
     } else {

@@ -48,6 +48,7 @@ impl ClusterResponses {
         for node in nodes.iter().filter(|node| is_draining(node)) {
             // Without a leader of the meta group there is no response. The cluster's health already
             // reports it.
+            // `Unspecified` asks only for the progress, and not for what a new state would break.
             if let Ok(drain) = admin
                 .get_drain(node.node_id, proto::NodeState::Unspecified)
                 .await

@@ -4,7 +4,7 @@
 //! whose replicas have stopped at a log entry.
 //!
 //! A recovery rebuilds a shard from one replica, the *survivor*. Writes that only other replicas
-//! had are lost permanently. So both commands change nothing without `--unsafe` and a typed name,
+//! had are lost permanently. So the two recoveries need `--unsafe` and a typed name,
 //! and they first check that the missing nodes are really down.
 //!
 //! The *meta group* is shard 0, which holds the states of the nodes and the shard map. A node that
@@ -347,6 +347,7 @@ async fn recover_with_retries(
 }
 
 /// Starts the recoveries that are possible now. Fails while a shard has no quorum.
+/// `down` has the nodes that the user has confirmed as lost. Retries do not update that list.
 async fn recover_all(admin: &AdminClient, down: &[u64]) -> anyhow::Result<()> {
     let recover = async |shard| {
         let request = proto::PlanShardRecoveryRequest { shard_id: shard };
@@ -355,6 +356,7 @@ async fn recover_all(admin: &AdminClient, down: &[u64]) -> anyhow::Result<()> {
         let request = proto::RecoverShardRequest {
             shard_id: shard,
             survivor_replica_id: plan.survivor_replica_id,
+            // The user has confirmed all shards at once, by typing the cluster's name.
             confirmation: plan.confirmation,
         };
         admin.call(request).await?;

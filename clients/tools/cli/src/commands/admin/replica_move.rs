@@ -96,6 +96,7 @@ pub async fn run(
 }
 
 /// Shows the progress of a move until it ends. A query that fails is repeated.
+/// So an outage of the cluster shows only as the timeout.
 async fn wait(
     admin: &AdminClient,
     request: proto::MoveReplicaRequest,

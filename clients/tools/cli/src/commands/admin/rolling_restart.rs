@@ -124,7 +124,8 @@ pub struct NodeRestart<'a> {
 }
 
 impl NodeRestart<'_> {
-    /// Drains the node, restarts it, and waits until it has caught up.
+    /// Drains the node, restarts it, and waits until it has caught up. It leaves the node active,
+    /// whatever its state was before. Only [`all`] filters by state.
     pub async fn restart(&self) -> anyhow::Result<()> {
         let node = self.node;
         let before = self.status().await?;

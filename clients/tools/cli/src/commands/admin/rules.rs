@@ -101,6 +101,8 @@ pub async fn run(
         Some(RulesCommand::Remove(RemoveArguments { name, options })) => {
             let settings = admin.get_cluster_settings().await;
             let rules = settings.context("cannot list the rules")?.rules;
+            // The cluster ignores the removal of an unknown rule, so a misspelled name would seem
+            // to work.
             if rules.iter().all(|rule| rule.name != name) {
                 return Err(advised(
                     format!("the cluster has no rule {name}"),
@@ -113,6 +115,8 @@ pub async fn run(
         }
     };
 
+    // A *manager*, such as the Kubernetes operator, may own a rule. Only `force` changes such a
+    // rule.
     change.force = options.force;
     if options.dry_run {
         let change = proto::PlanPlacementRequest {
@@ -145,6 +149,7 @@ async fn list(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
         return Ok(output::json(&json!({ "rules": rules, "unmet": unmet }))?);
     }
 
+    // `None` asks for all shards.
     let shards = admin.list_shards(None).await;
     let shards = shards.context("cannot list the shards")?;
     let columns = [

@@ -133,6 +133,7 @@ pub async fn run(
         force: arguments.options.force,
         ..proto::UpdateClusterSettingsRequest::default()
     };
+    // This may call the cluster. It comes first, so that its failure leaves the settings unchanged.
     let warnings = warnings(admin, &change).await?;
 
     if arguments.options.dry_run {
@@ -188,6 +189,7 @@ async fn warnings(
 }
 
 /// Returns the name, the value and the description of each setting.
+/// Each name must be that of the option, and with `_` for `-` that of the protobuf field.
 fn rows(settings: &proto::ClusterSettings) -> [(&'static str, String, &'static str); 14] {
     [
         (

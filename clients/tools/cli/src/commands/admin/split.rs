@@ -2,6 +2,9 @@
 //!
 //! A shard holds a range of slots, the hash values of ids. A split gives the slots from `--slot` on
 //! to a new shard. The cluster does that in the background, and continues after a timeout here.
+//!
+//! A requested split can raise the setting `shards_min`, so that the shards are not merged again.
+//! That needs `--force` if a *manager*, such as the Kubernetes operator, owns the setting.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -41,7 +44,8 @@ pub struct SplitArguments {
     timeout: Duration,
 }
 
-/// Starts the split, and waits until the new shard has a leader and its slots.
+/// Starts the split, and waits until the new shard has a leader. The map gets the shard together
+/// with its slots, so they need no check.
 pub async fn run(
     admin: &AdminClient,
     arguments: &SplitArguments,

@@ -78,6 +78,8 @@ fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
                 .len()
                 .saturating_sub(seen.shards_with(ProblemKind::ShardUnavailable)),
             seen.shards.len(),
+            // A shard that still grows to a higher replication factor has lost no replica, and
+            // so has its own kind of problem. It lacks replicas all the same.
             seen.shards_with(ProblemKind::ShardUnderReplicated)
                 + seen.shards_with(ProblemKind::ReplicationFactorRising),
             seen.moves.moves.len()

@@ -24,6 +24,7 @@ pub enum Part {
 }
 
 impl Part {
+    /// The parts that a bundle has. The compiler does not check that a new variant is listed.
     pub const ALL: [Self; 6] = [
         Self::Status,
         Self::Nodes,
@@ -54,6 +55,7 @@ impl Part {
                 to_value(&proto::ListNodesResponse { nodes })
             }
             Self::Shards => {
+                // `None` asks for all shards and the meta group.
                 let shards = admin.list_shards(None).await.with_context(failed)?;
                 to_value(&proto::ListShardsResponse { shards })
             }

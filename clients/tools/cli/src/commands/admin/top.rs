@@ -40,8 +40,11 @@ struct NodeCounters {
     at: Instant,
     /// Identifies the process. A restart changes it, and resets the counters.
     boot_id: u64,
+    /// The messages that the node has stored.
     sends: u64,
+    /// The inbox entries that it has given to its clients' streams; "pushed" in the table.
     deliveries: u64,
+    /// The Raft log entries that it has proposed as a leader.
     entries: u64,
 }
 

@@ -86,6 +86,7 @@ pub async fn run(
     });
     probe.await.with_context(could_not)?;
 
+    // Before the store exists, so that no signal ends the process and leaves it on disk.
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     // The store is temporary, so that a user can have several chats, and leaves no messages on disk.
     let directory = tempfile::Builder::new()
@@ -121,6 +122,7 @@ pub async fn run(
     let waited = signals.interrupt(leave(&chat)).await;
     let unsent = chat.close().await;
     // Lost messages matter more than the error that has ended the chat.
+    // `messages` are still in the outbox, and the cluster has rejected the others.
     match unsent.messages + unsent.rejected {
         0 => outcome.and(waited),
         1 => bail!("1 message may not be stored"),

@@ -40,11 +40,12 @@ pub enum Call {
     Delete,
     /// React to the last message, from any user.
     React(String),
-    /// Open the thread of this message, or of the last one.
+    /// Open the thread of the message with this `seq`, or of the last one.
     Thread(Option<u64>),
 }
 
-/// The commands with their descriptions, for `/help`.
+/// The commands with their descriptions, for `/help`. `usage` also finds a command here by its
+/// first word, so a command that is missing counts as unknown when its arguments are wrong.
 pub const COMMANDS: [(&str, &str); 16] = [
     ("/list", "list your conversations"),
     ("/switch NAME", "open a conversation by name, id or number"),

@@ -126,6 +126,7 @@ fn next(layout: &Layout, dir: &Path, fresh: bool) -> anyhow::Result<JoiningNode>
             continue;
         };
         if fresh {
+            // This keeps the directory and its lock file, so the lock stays valid.
             layout::remove_node(&plan)?;
         }
         return Ok(JoiningNode { plan, _lock: lock });

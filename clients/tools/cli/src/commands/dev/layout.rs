@@ -102,7 +102,8 @@ impl NodePlan {
         self.dir.join("node.log")
     }
 
-    /// Whether this node, or one beside it, has data of a cluster.
+    /// Whether this node, or one beside it, has data of a cluster. If so, an empty node must not
+    /// create a second one. A node of a cluster saves the addresses of its peers in `PEERS_FILE`.
     pub fn has_cluster(&self) -> bool {
         let beside = self.dir.parent().and_then(|dir| fs::read_dir(dir).ok());
         let mut nodes = beside.into_iter().flatten().flatten();
@@ -401,7 +402,7 @@ pub fn plan(layout: &Layout, dir: &Path) -> Vec<NodePlan> {
 }
 
 /// Returns the node of this number. Each kind of port has a block of 100 above the base, so the
-/// number must be at most 99.
+/// number must be at most 99. The callers keep it within `NODES_MAX`.
 pub fn node(layout: &Layout, dir: &Path, number: u64) -> NodePlan {
     let offset = u16::try_from(number).unwrap_or(u16::MAX);
     let at = |more: u16| {
@@ -438,6 +439,7 @@ pub fn made(dir: &Path) -> anyhow::Result<Layout> {
 
 /// Creates a node's directory if necessary, and locks it until the file is dropped. Returns `None`
 /// if another process holds the lock.
+/// Each `carillon dev --join` thereby reserves a node number for itself.
 pub fn try_lock(dir: &Path) -> anyhow::Result<Option<File>> {
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let path = dir.join(LOCK_FILE);
@@ -465,6 +467,8 @@ pub fn remove_node(plan: &NodePlan) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Writes the configuration of a node that `carillon dev --join` adds to a running cluster.
+/// It has no node id, because the cluster assigns one.
 pub fn write_joining(plan: &NodePlan, peers: &[String], token: &str) -> anyhow::Result<()> {
     let config = JoiningConfig {
         cluster_name: CLUSTER_NAME,
@@ -488,6 +492,7 @@ pub fn write_joining(plan: &NodePlan, peers: &[String], token: &str) -> anyhow::
     .with_context(|| format!("cannot write {}", path.display()))
 }
 
+/// Returns the configuration file of one of the nodes that create the cluster.
 fn config(
     layout: &Layout,
     plan: &NodePlan,

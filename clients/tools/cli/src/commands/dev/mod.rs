@@ -116,6 +116,7 @@ pub async fn run(arguments: DevArguments, output: Output) -> anyhow::Result<Exit
         Some(dir) => dir.clone(),
         None => layout::default_data_dir()?,
     };
+    // The lock lasts until the end. It comes first, so `--fresh` cannot delete a running cluster.
     let _lock = layout::lock(&dir)?;
     if arguments.fresh {
         layout::remove_nodes(&dir)?;
@@ -151,6 +152,7 @@ pub async fn run(arguments: DevArguments, output: Output) -> anyhow::Result<Exit
 
     // Errors are returned only after the nodes have stopped.
     let exit_code = match outcome {
+        // `outcome` is also `Ok` after a signal during the start.
         Ok(()) if !stop.was_asked() => {
             supervise(&mut processes, &binary, &plans, &mut stop, output).await
         }

@@ -112,7 +112,8 @@ impl Processes {
         Ok(())
     }
 
-    /// Replaces the number of a node by the ID that the cluster gave it.
+    /// Replaces the number that a joining node has in its plan by the ID that the cluster gave it.
+    /// That ID is known only after the process has started.
     pub fn renumber(&mut self, number: u64, node_id: u64) {
         if let Some(running) = self.children.remove(&number) {
             self.children.insert(node_id, running);

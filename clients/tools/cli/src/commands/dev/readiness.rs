@@ -27,7 +27,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 /// Maximum number of bytes to read of a response.
 const ANSWER_BYTES_MAX: u64 = 16 * 1024;
 
-/// Waits for the whole cluster.
+/// Waits for the whole cluster. `begins_with_backup` says that it restores a backup at its start.
 pub async fn wait(
     plans: &[NodePlan],
     admin: &AdminClient,
@@ -52,7 +52,8 @@ pub async fn joining(plan: &NodePlan, progress: &Progress) -> anyhow::Result<()>
     node(plan, "joining node".to_owned(), progress, READY_LIMIT).await
 }
 
-/// Polls a node until it is ready. Each new reason that it gives counts as progress.
+/// Polls a node until it is ready. Each reason that differs from the previous one counts as
+/// progress. So a node that alternates between two reasons never times out.
 async fn node(
     plan: &NodePlan,
     name: String,

@@ -108,6 +108,7 @@ fn totals(total: &v1::DeleteMessagesResponse) -> String {
     format!(
         "deleted {}, and the reactions to {}{left_out}",
         messages(total.deleted_messages),
+        // This field counts the messages that lost reactions, and not the reactions.
         messages(total.deleted_reactions)
     )
 }
@@ -125,6 +126,7 @@ fn continuation(request: &v1::DeleteMessagesRequest) -> String {
     let since = jiff::Timestamp::from_millisecond(request.since_ms).unwrap_or_default();
     match request.page_token.as_str() {
         "" => format!("repeat the command with --since {since}"),
+        // A token may begin with `-`. Without the `=`, clap would take it for an option.
         token => format!("repeat the command with --since {since} --page-token={token}"),
     }
 }

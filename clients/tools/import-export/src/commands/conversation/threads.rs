@@ -41,6 +41,7 @@ pub(super) async fn is_flat(
     let mut next = Some(Range::after(0).limit(PAGE_ENTRIES_MAX));
     while let Some(range) = next {
         let page = match owner.list_messages(id, range.clone()).await {
+            // No earlier run has created the conversation, so it has no replies.
             Err(ClientError::ConversationNotFound(_)) => break,
             page => page.context("cannot read its messages")?,
         };
@@ -113,6 +114,8 @@ impl ConversationImport<'_> {
     }
 
     async fn import_replies(&mut self) -> anyhow::Result<()> {
+        // The replies that an earlier run has stored are found first, so a repeated import
+        // continues after them. `i64::MAX` is a time, so all other replies follow.
         self.catch_up().await?;
         self.import_through(i64::MAX).await?;
         let annotated = annotations::import(self.import, self.exported, &self.progress).await;

@@ -115,9 +115,10 @@ impl Export<'_> {
             return Ok(None);
         };
         let mut seen = None;
+        // Reading as the recipient needs an API key, and `--own-view` turns it off.
         if self.reads_as_others {
             seen = match seen_by(&self.user.as_user(other)?, id).await {
-                // The other user does not see the root.
+                // The other user does not see the root, and so no reply in its thread.
                 Err(ClientError::ConversationNotFound(_)) if id != direct.id => {
                     Some(HashSet::new())
                 }

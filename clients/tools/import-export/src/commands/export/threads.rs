@@ -107,6 +107,8 @@ impl Export<'_> {
         if let (Some(source), Some(root)) = (source, thread.root) {
             self.entry(source, *root).await?;
         }
+
+        // The replies need a reader of the thread's own timeline.
         let mut source = self.source(parent, id, thread.last_seq).await?;
         while let Some(page) = source.next_page(&self.user).await? {
             for entry in page {

@@ -44,6 +44,7 @@ export function ContactsDialog({ onSelect, onClose }: SelectProps & Closable) {
 
   function open(user: string) {
     onClose();
+    // `@ID` names the direct conversation with a user. The view only supplies its real id.
     onSelect(chat.timeline(`@${user}`).id);
   }
 
@@ -85,6 +86,7 @@ export function ContactsDialog({ onSelect, onClose }: SelectProps & Closable) {
     </>
   );
 
+  // The lists have only the pages that are loaded, so this count and `listed` may be incomplete.
   const waiting = received.items.length;
   // The picker leaves out the users for whom the action would be pointless.
   const listed = adding === "block" ? blocked.items : [...contacts.items, ...sent.items, ...blocked.items];
@@ -174,6 +176,7 @@ export function ContactCommands({ userId, name }: { userId: string; name: string
   const contact = useContact(chat, userId).value;
   const { add, remove, block, unblock, feedback } = useContactActions();
   if (!contact) return null;
+  // With a shadow block the other user notices nothing. For this user, both modes are a block.
   const isBlocked = contact.block_mode === "BLOCK_MODE_REJECT" || contact.block_mode === "BLOCK_MODE_SHADOW";
   const isReceived = contact.state === "CONTACT_STATE_REQUEST_RECEIVED";
   const isSent = contact.state === "CONTACT_STATE_REQUEST_SENT";

@@ -1,7 +1,7 @@
 // The controls of dialogs. Each one that calls the cluster shows its own error.
 //
-// A closed app reserves some calls for its backend. `useAllows` tells whether users may make them, so that no
-// control is shown that would always fail.
+// An app may reserve some calls for its backend, and is then called closed. `useAllows` tells whether users
+// may make them, so that no control is shown that would always fail.
 import { useId, useState, type ComponentProps, type ReactNode } from "react";
 import { uploadPicture, type Reservable } from "../../../messenger/index.ts";
 import { useAllows, useStatus } from "../../index.ts";
@@ -198,6 +198,8 @@ interface SettingProps<Value> {
 /** Shows the user's choice from the click until the stored value follows, or the call fails. */
 function useSetting<Value>({ value, save }: SettingProps<Value>) {
   const { run, error, feedback } = useAction();
+  // The wish is the choice that is being saved (`to`), with the stored value at the time of the click
+  // (`from`).
   const [wish, setWish] = useState<{ from: Value; to: Value }>();
   // Any change of the stored value ends the wish, also one by another user.
   if (wish && (error || wish.from !== value)) setWish(undefined);

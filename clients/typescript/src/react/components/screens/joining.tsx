@@ -95,8 +95,9 @@ export function SentInvitations({ id }: ConversationProps) {
   const invitations = useSentInvitations(chat, id);
   const may = usePermissions(chat, id);
   const { run, feedback } = useAction();
-  // `changeSettings` stands for an admin, who may withdraw all invitations. Others may withdraw their own.
   if (!invitations.items.length) return null;
+
+  // `changeSettings` stands for an admin, who may withdraw all invitations. Others may withdraw their own.
   return (
     <Section title={texts.invitedPeople}>
       <List pages={invitations}>
@@ -120,6 +121,7 @@ export function SentInvitations({ id }: ConversationProps) {
 
 export function JoinRequestList({ id }: ConversationProps) {
   const { chat, texts } = useEnvironment();
+  // Only a member who may add others decides on requests. Without an id, the hook loads nothing.
   const requests = useJoinRequests(chat, usePermissions(chat, id).addMembers ? id : undefined);
   if (!requests.items.length) return null;
   return (

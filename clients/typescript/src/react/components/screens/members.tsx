@@ -110,6 +110,7 @@ function useMemberMenu(id: string, may: Permissions, onSelect: SelectProps["onSe
     const { remove, mute, changeRole } = may.member(member);
     const make = (role: MemberRole) => () => setRole(chat, id, user, role);
     const isAdmin = role === "MEMBER_ROLE_ADMIN";
+    // A mute of 0 seconds ends the mute. `@user` names the direct conversation with that user.
     const items: (MenuItem | false | undefined)[] = [
       allows("CONVERSATION_KIND_DIRECT") &&
         onSelect && { label: texts.sendMessage, onSelect: () => onSelect(chat.timeline(`@${user}`).id) },

@@ -39,6 +39,7 @@ export function PinsDialog({ id, onSelect, onClose }: PinsDialogProps) {
             picture={item.senderPicture}
             tag={formats.recent(item.sentAtMs)}
             detail={<Summary content={item.content} />}
+            // Only a message that the cluster has stored can be pinned, so it has a `seq`.
             onClick={onSelect && (() => (onClose(), onSelect(item.seq!)))}
           >
             {may.message(item).pin && (

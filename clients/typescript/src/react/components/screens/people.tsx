@@ -19,7 +19,7 @@ import { Form, SearchField } from "./forms.tsx";
 import type { PeoplePickerProps } from "./props.ts";
 import { List, nameOf, Person, toggled, type User } from "./rows.tsx";
 
-/** The form of a user's id, as in docs/chat/ids.md. */
+/** A user's id, as in docs/chat/ids.md: up to 128 visible ASCII characters, without `,` and `/`. */
 const USER_ID = /^(?:(?![,/])[!-~]){1,128}$/;
 
 /** The people whom the user knows, then those whom the cluster finds. */
@@ -30,6 +30,7 @@ function useCandidates(query: string) {
   // Rows with a `root` are threads, which would repeat the user of their conversation.
   const rows = useConversations(chat).rows.filter(row => !row.root);
   const conversations = useConversationSearch(chat, query);
+  // An app may reserve the search for its backend. The picker then passes no query to it.
   const profiles = useProfileSearch(chat, allows("SearchProfiles") ? query : "");
   const loading = query ? profiles.loading || conversations.loading : contacts.loading;
   // Users need no profile and need not be searchable, so a whole id is a candidate, too.
@@ -45,6 +46,7 @@ function useCandidates(query: string) {
   ];
   // Most words are valid ids. So the typed one is offered only if it has a name, or nothing else matches.
   if (typedId && (typed?.name || !users.length)) users.push({ user_id: typedId, profile: typed });
+  // A user from several sources keeps the first position, and gets the last profile.
   const items = [...new Map(users.map(user => [user.user_id, user])).values()];
   // `loadMore`, `hasMore` and the error are those of the main source.
   return { ...(query ? profiles : contacts), loading, items };

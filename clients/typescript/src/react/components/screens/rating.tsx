@@ -14,6 +14,7 @@ export function SupportRating({ id }: { id: string }) {
   const { chat } = useEnvironment();
   const support = useConversation(chat, id).value?.support;
   const mayRate = useAllows(chat)("RateSupportConversation") && id.endsWith(`,${chat.user}`);
+  // The cluster accepts a rating only while the conversation is closed. `key` resets `given` for another one.
   return mayRate && support?.state === "SUPPORT_STATE_CLOSED" && <Stars key={id} id={id} {...support} />;
 }
 
@@ -24,6 +25,7 @@ function Stars({ id, rating = 0, comment }: SupportStatus & { id: string }) {
   // `rating` is the stored value. `given` is set after a click here, and reveals the field for a comment.
   const [given, setGiven] = useState<number>();
 
+  // A call replaces the whole rating. So a click on a star sends the stored comment again.
   async function rate(rating: number, comment: string | undefined) {
     await chat.call("RateSupportConversation", { conversation_id: id, rating, comment });
     setGiven(rating);

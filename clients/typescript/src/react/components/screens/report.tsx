@@ -7,7 +7,7 @@ import { useEnvironment } from "../context.tsx";
 import { Form, Outcome, textOf } from "./forms.tsx";
 import type { ReportDialogProps } from "./props.ts";
 
-/** At three bytes a character, a comment still fits in the contract's 1,024 bytes. */
+/** `maxLength` counts UTF-16 units. Each has at most 3 bytes in UTF-8, and the contract allows 1,024. */
 export const COMMENT_LENGTH_MAX = 340;
 /** The reasons that users can choose, and the names of their texts. */
 const REASONS = [

@@ -25,6 +25,8 @@ interface ListProps<Item> {
 export function List<Item>({ pages, empty, children }: ListProps<Item>) {
   const { chat, texts } = useEnvironment();
   const { items, loading, error, hasMore, loadMore, reload } = pages;
+  // An empty page may have a successor, so `empty` appears only at the end of the list. One button serves for
+  // more items and for a retry: with `hasMore` it loads the next page, and otherwise the whole list.
   const waiting = useStatus(chat).state === "offline" ? texts.offline : texts.loading;
   return (
     <div>

@@ -18,6 +18,8 @@ export function SearchResults({ query, conversationId, onSelect }: SearchResults
   const hits = useSearch(chat, searchesMessages ? query : "", { conversationId });
   // Names are not searched within one conversation, or for a query that the cluster would reject as too long.
   const matches = useConversationSearch(chat, conversationId || query.length > QUERY_LENGTH_MAX ? "" : query);
+  // A match is a group with a name, or a direct conversation with the user `other`. Without any, the section
+  // is shown only if it is the sole one, so that it can say "no results".
   const hasMatches = matches.items.length > 0;
 
   return (

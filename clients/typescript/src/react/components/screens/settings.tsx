@@ -60,6 +60,7 @@ export function SettingsDialog({ children, onClose }: SettingsDialogProps) {
     <Dialog title={texts.settings} onClose={onClose}>
       <Tabs
         tabs={{
+          // `children` are the app's own settings. A tab that is `false` is left out.
           general: [texts.general, allows("UpdateProfile") ? general : children],
           privacy: allows("UpdateSettings") && [texts.privacy, <Privacy />],
           devices: allows("ListDevices") && [texts.devices, <DeviceList />],
@@ -82,6 +83,7 @@ function Privacy() {
     <Switch label={label} value={settings[name] ?? otherwise} save={on => update({ [name]: on })} />
   );
 
+  // The cluster fills in its configured default for these two settings, so the fallback decides nothing.
   const who = (label: string, name: "can_message" | "can_add") => (
     <Choice<Who>
       label={label}

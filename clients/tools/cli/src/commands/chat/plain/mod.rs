@@ -80,7 +80,8 @@ impl PlainChat<'_> {
     /// Runs the lines of the input and prints the changes, until the input or the session ends.
     async fn follow(&mut self) -> anyhow::Result<()> {
         let mut lines = lines::read()?;
-        // The lines that were taken since the last print.
+        // The lines that were taken since the last print. `unsent_count` is as of that print, so
+        // the limit must count these, too.
         let mut unprinted = 0;
         loop {
             // A burst of lines is printed together. Printing waits only while a line was just
@@ -153,6 +154,7 @@ impl PlainChat<'_> {
         }
 
         // The user's own messages are never unread, so a burst of them needs no read positions.
+        // Outside of such a burst, at most one message is unsent, and the position follows them.
         let received = open.items.iter().filter(|item| !item.is_own);
         let has_unread = received.filter_map(|item| item.seq).max() > Some(open.state.read_seq);
         if has_unread || self.transcript.unsent_count() <= 1 {

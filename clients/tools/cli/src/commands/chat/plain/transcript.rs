@@ -74,6 +74,8 @@ impl Transcript {
     }
 
     /// Returns the newest messages of a conversation that was just opened.
+    /// It must precede the first `update` with this conversation: the positions and the unsent
+    /// messages are those of one conversation.
     pub fn opened(&mut self, open: OpenConversation) -> Vec<String> {
         let stored = &open.items[..open.items.partition_point(|item| item.seq.is_some())];
         let newest = &stored[stored.len().saturating_sub(FIRST_MESSAGES)..];
@@ -184,6 +186,9 @@ impl Transcript {
             };
 
             let text = format::content(&item.message);
+
+            // An item keeps its id when it is stored, so this finds a message that was printed
+            // while it was unsent.
             if let Some(unsent) = self.unsent.remove(&item.id) {
                 if unsent.is_reported {
                     lines.push(paint.good(&format!("✓ stored as message {seq}")));

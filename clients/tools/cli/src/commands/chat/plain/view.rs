@@ -92,6 +92,7 @@ impl View {
 
     /// Returns a search result, with the conversation's title if the search covered all
     /// conversations.
+    /// `title` must be printable.
     pub fn found(&self, hit: &v1::SearchHit, title: Option<&str>) -> String {
         let message = hit.message.clone().unwrap_or_default();
         let (day, clock) = (

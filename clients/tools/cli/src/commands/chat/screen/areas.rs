@@ -49,7 +49,7 @@ impl Areas {
         let [conversations, main] = columns.areas(screen);
 
         let has_border = size.height >= HEIGHT_FOR_BORDER;
-        // The messages keep at least half of the screen.
+        // The typed text gets at most half of the screen, so that messages stay visible.
         let input_rows = input_rows.min((size.height / 2).max(1));
         let note_width = usize::from(main.width.saturating_sub(2 * MARGIN));
         let note_rows = note.map_or(0, |text| wrap(&[Span::raw(text)], note_width).len());
@@ -105,6 +105,7 @@ impl Areas {
     }
 
     /// Returns the index of the conversation that is drawn at this position.
+    /// The index is the row's number, so the caller must check it against the list's length.
     pub fn conversation_at(&self, position: Position) -> Option<usize> {
         let rows = self.conversation_rows();
         rows.contains(position)

@@ -30,7 +30,8 @@ use terminal::Terminal;
 
 /// Maximum number of terminal events to process before the screen is drawn again.
 const EVENTS_PER_FRAME_MAX: usize = 100;
-/// Maximum number of concurrent calls. Then the user must wait with the next command.
+/// Maximum number of concurrent calls. Then the user must wait with the next command. The screen's
+/// own loads count, too, but are never rejected.
 const CALLS_MAX: usize = 16;
 
 /// Runs the chat until the user leaves. Without `start`, it opens the first conversation.

@@ -15,6 +15,7 @@ use crate::commands::chat::slash;
 use crate::commands::group::role;
 use crate::format;
 
+/// Maximum width of an overlay in terminal cells, with its border and padding.
 const WIDTH_MAX: u16 = 86;
 /// Total width of border and padding.
 pub const FRAME_WIDTH: u16 = 4;
@@ -88,7 +89,7 @@ pub fn members(members: &[v1::Member], user: &str) -> Overlay {
     }
 }
 
-/// The overlay with search results, below the note about older ones.
+/// The overlay with search results. `older` is a note about older results, and goes above them.
 pub fn search_results(query: &str, hits: &[v1::SearchHit], older: Option<String>) -> Overlay {
     let note = older.map(|text| Line::from(text).dim());
     Overlay::Text {

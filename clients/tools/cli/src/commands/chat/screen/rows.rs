@@ -10,7 +10,7 @@ use ratatui::text::{Line, Span};
 use crate::commands::chat::screen::text::{self, safe, shorten, wrap};
 use crate::format;
 
-/// Minimum width for the time of messages.
+/// Minimum width of a row that shows the time of its message. A narrower one omits the time.
 const WIDTH_FOR_TIME: usize = 32;
 /// Minimum width of the text beside an indent.
 const TEXT_CELLS_MIN: usize = 8;
@@ -103,6 +103,7 @@ fn body(message: &TimelineItem, context: &Context<'_>) -> Vec<Line<'static>> {
         // A name gets at most a third of the row.
         let cells = context.name_cells.min(context.width / 3);
         let name = shorten(&safe(&message.sender.id), cells);
+        // `shorten` returns at most `cells`. Two more cells separate the name from the text.
         let pad = " ".repeat(cells - text::width(&name) + 2);
         first.push(Span::styled(
             name,

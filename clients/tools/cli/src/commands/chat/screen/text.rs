@@ -1,6 +1,7 @@
 //! Makes text safe for a terminal, measures it, and wraps it into rows.
 //!
-//! All widths are those of ratatui, so rows never exceed the screen.
+//! All widths are those of ratatui, so rows never exceed the screen. The exception is a row
+//! with a single character that is wider than the screen.
 //!
 //! A *cell* is one column of the terminal. A wide character, as in Chinese or an emoji, takes two.
 
@@ -17,9 +18,10 @@ const COMBINING_MARKS_MAX: usize = 4;
 /// Characters that must not begin a row in Chinese and Japanese.
 const CLOSING_PUNCTUATION: &str = "、。，．！？：；）」』】〕》…";
 
-/// Removes control characters, and characters that terminals draw in different widths: joined emoji
-/// are separated, and skin tones are removed.
+/// Makes control characters harmless, and removes characters that terminals draw in different
+/// widths: joined emoji are separated, and skin tones are removed.
 pub fn safe(text: &str) -> String {
+    // This replaces control characters, such as that of an escape sequence, with U+FFFD.
     let printable = format::printable(text);
     let mut safe = String::with_capacity(printable.len());
     let mut marks = 0;
@@ -152,6 +154,7 @@ fn wrap_line(line: &[Glyph<'_>], cells: usize, rows: &mut Vec<Line<'static>>) {
             };
             rows.push(row(&line[start..end]));
             start = if glyph.is_blank() { next + 1 } else { end };
+            // The glyphs after the break move to the new row, so they are measured again.
             (used, next, row_end) = (0, start, None);
             continue;
         }

@@ -1,7 +1,8 @@
 //! Draws the model. Pure except for the frame that it draws on.
 //!
 //! The *model* is the whole state of the full-screen chat. Each frame is drawn from it alone. Text
-//! from users passes through `safe`, which removes what could control the terminal.
+//! from users passes through `safe`, which removes what could control the terminal. The model has
+//! already applied it to `title()` and to the note, the sentence about the last command.
 
 mod overlay;
 
@@ -59,6 +60,7 @@ fn draw_conversations(model: &Model, areas: &Areas, frame: &mut Frame<'_>) {
     let lines: Vec<Line<'_>> = list
         .take(rows.height.into())
         .map(|conversation| {
+            // This is the open conversation; the name does not refer to presence.
             let is_present = model.open_id() == Some(&conversation.conversation_id);
             let mark = if is_present { "▌" } else { " " };
             // The mark and a space on the right take two cells. A list that is shown is always
@@ -256,6 +258,7 @@ fn is_connected(model: &Model) -> bool {
 fn connection(connection: &Connection) -> String {
     match connection {
         Connection::Connected { endpoint } => format!(" ● {endpoint} "),
+        // After a restore of the cluster, the SDK reads everything again.
         Connection::Reconnecting { .. } | Connection::Restored => " ○ reconnecting… ".to_owned(),
         Connection::Ended { .. } => " ✗ session ended ".to_owned(),
     }

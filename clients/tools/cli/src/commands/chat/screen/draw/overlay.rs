@@ -51,7 +51,7 @@ pub fn draw(model: &Model, overlay: &Overlay, frame: &mut Frame<'_>) {
         }
     };
 
-    // The box is as large as its content, within the screen.
+    // The box is as large as its content, within the screen. The title has a space on each side.
     let width = rows
         .iter()
         .map(Line::width)

@@ -101,6 +101,8 @@ impl Input {
 
     /// Handles a key that is not a command of the chat.
     pub fn key(&mut self, key: KeyEvent) {
+        // The limit is approximate here: a character of several bytes, or a key such as Tab, can
+        // exceed it.
         let is_full = self.text().len() >= INPUT_BYTES_MAX;
         match (key.code, key.modifiers) {
             (KeyCode::Up, KeyModifiers::NONE) if self.cursor_row() == 0 => self.recall(-1),
@@ -109,6 +111,8 @@ impl Input {
             (KeyCode::Enter, _) | (KeyCode::Char('j'), KeyModifiers::CONTROL) if !is_full => {
                 self.area.insert_newline();
             }
+
+            // As in a shell. The widget's own binding of Ctrl-U is undo, which moves to Ctrl-Z.
             (KeyCode::Char('u'), KeyModifiers::CONTROL) => {
                 self.area.delete_line_by_head();
             }

@@ -2,7 +2,8 @@
 //!
 //! These methods of the full-screen chat do no I/O. They change the model, and queue *effects*,
 //! such as a send, which the main loop carries out. An *overlay* is a box over the messages, such
-//! as the help. The *pane* shows the open conversation.
+//! as the help. The *pane* shows the open conversation. The *snapshot* has the user and the
+//! conversation list, and the *note* is the last notice or error for the user.
 
 use carillon_client::ConversationId;
 use ratatui::crossterm::event::{
@@ -199,6 +200,7 @@ impl Model {
         match line {
             Line::Blank => {}
             Line::Say(text) => {
+                // The session has ended, so nothing can be sent. The note says why.
                 if let Some(note) = self.end_note() {
                     return Err(note);
                 }
@@ -218,7 +220,8 @@ impl Model {
             Line::With(user) => {
                 self.request_open(ConversationId::direct(&self.snapshot.user, &user).into());
             }
-            // The pane loads older messages when the user scrolls to them.
+            // The pane loads older messages when the user scrolls to them. So `/history` only
+            // scrolls, by `count` rows of the screen, which may be fewer than `count` messages.
             Line::History(count) => {
                 self.pane.as_ref().ok_or(NO_CONVERSATION)?;
                 self.scroll(-isize::try_from(count).unwrap_or(0));

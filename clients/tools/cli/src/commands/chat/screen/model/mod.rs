@@ -79,8 +79,9 @@ pub struct Model {
     pub overlay: Option<Overlay>,
     /// The conversation to return to if the open one does not exist.
     previous: Option<String>,
-    /// The newest system message that `details` reflect; `None` before the first call.
+    /// The newest system message for which `details` were requested; `None` before the first call.
     details_seq: Option<u64>,
+    /// A call runs, maybe for an earlier conversation. Its result then starts the next one.
     is_loading_details: bool,
     effects: Vec<Effect>,
 }
@@ -231,6 +232,7 @@ impl Model {
     /// Replaces the pane, the draft and the details with those of another conversation.
     fn switch_to(&mut self, id: &str) {
         self.previous = self.open_id().map(str::to_owned);
+        // Text that was typed before the first conversation opened stays in the input box.
         if let Some(previous) = &self.previous {
             if !self.input.is_empty() {
                 self.drafts.insert(previous.clone(), self.input.text());

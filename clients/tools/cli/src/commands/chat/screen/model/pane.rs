@@ -19,6 +19,7 @@ use crate::commands::chat::snapshot::OpenConversation;
 /// Load older messages when fewer than this number are above the screen.
 const MESSAGES_AHEAD: usize = 15;
 /// Maximum number of messages to load in search of the first unread one.
+/// With more unread ones, the pane starts at the oldest that it has loaded.
 const UNREAD_MESSAGES_MAX: usize = 300;
 /// Maximum width of the column of names.
 const NAME_CELLS_MAX: usize = 16;
@@ -130,6 +131,7 @@ impl Pane {
         }
 
         // One effect at a time. The model calls this after each event, so the others follow.
+        // Messages count as read only while the newest one is visible.
         if self.is_latest() && self.open.newest_seq() != self.seen_seq {
             self.seen_seq = self.open.newest_seq();
             Some(Effect::MarkRead)
@@ -270,6 +272,8 @@ impl Pane {
         let anchor = self.anchor.as_ref()?;
         let items = &self.open.items;
         let index = items.iter().position(|item| item.id == anchor.item_id);
+        // An unsent message has no `seq`, and `None` is less than any position. So for a vanished
+        // unsent anchor this finds the first stored message.
         let index = index.or_else(|| items.iter().position(|item| item.seq > anchor.seq))?;
         let rows = self.rows(index, view);
         // The day above the message may have disappeared after older messages were loaded.
