@@ -6,7 +6,7 @@
 //! nodes subscribe to their *timelines*. *Watchers* have a conversation on their screen. They get
 //! *live messages*, early copies of new ones, and *revisions*, which number edits and reactions.
 //!
-//! The body of a [`PUSH`] frame, little-endian. An id is its length (u8) and its bytes.
+//! The body of a [`PUSH`] frame, little-endian. [`put_id`] describes the form of an id.
 //!
 //! - entry of inboxes: [`EntryKind`] (u8), length (u32) and encoded subject; then for each user:
 //!   id, inbox_seq (u64), unread (u32), mentions (u32)
@@ -62,6 +62,9 @@ const CONCEALED_TIMELINE: u8 = 16;
 const PRESENCE: u8 = 6;
 /// The first byte of a push with a new revision.
 const REVISION: u8 = 8;
+/// Stands for the length of an id with over 255 bytes. No id is empty, and release 0.4 drops a push
+/// with an empty one.
+const LONG_ID: u8 = 0;
 /// The first byte of a push with a live message.
 const LIVE: u8 = 9;
 /// The first byte of a push about a user's feed.
@@ -357,12 +360,17 @@ fn write_timeline_update(buffer: &mut BytesMut, update: &TimelineUpdate) {
     buffer.put_slice(&update.message);
 }
 
-/// Appends an id after its length. The id must have at most 255 bytes, and nothing checks that.
+/// Appends an id after its length.
 ///
-/// A user id always fits. The id of a direct conversation, or of a thread in it, contains two user
-/// ids and can be longer. Its length then wraps, and the receiver misreads the push.
+/// One byte holds the length of a user id. A direct conversation has two user ids, so its id can be
+/// longer than 255 bytes. Then [`LONG_ID`] and two bytes hold the length.
 pub(crate) fn put_id(buffer: &mut BytesMut, id: &[u8]) {
-    buffer.put_u8(id.len() as u8);
+    if let Ok(length) = u8::try_from(id.len()) {
+        buffer.put_u8(length);
+    } else {
+        buffer.put_u8(LONG_ID);
+        buffer.put_u16_le(u16::try_from(id.len()).expect("an id has less than 64 KiB"));
+    }
     buffer.put_slice(id);
 }
 
@@ -464,7 +472,10 @@ impl ReceivedPush {
 
 /// Reads what [`put_id`] has written; `None` if bytes are missing.
 pub(crate) fn take_id(body: &mut Bytes) -> Option<Bytes> {
-    let length = usize::from(body.try_get_u8().ok()?);
+    let length = match body.try_get_u8().ok()? {
+        LONG_ID => usize::from(body.try_get_u16_le().ok()?),
+        length => usize::from(length),
+    };
     (length <= body.len()).then(|| body.split_to(length))
 }
 
@@ -532,6 +543,17 @@ mod tests {
         let mut buffer = BytesMut::new();
         push.write(&mut buffer);
         buffer.freeze()
+    }
+
+    #[test]
+    fn ids_of_each_length_round_trip() {
+        for length in 1..=carillon_core::CONVERSATION_ID_BYTES_MAX {
+            let (id, mut buffer) = (vec![b'a'; length], BytesMut::new());
+            put_id(&mut buffer, &id);
+            let mut body = buffer.freeze();
+            assert_eq!(take_id(&mut body).as_deref(), Some(&id[..]));
+            assert!(body.is_empty());
+        }
     }
 
     #[test]
