@@ -62,9 +62,6 @@ const CONCEALED_TIMELINE: u8 = 16;
 const PRESENCE: u8 = 6;
 /// The first byte of a push with a new revision.
 const REVISION: u8 = 8;
-/// Stands for the length of an id with over 255 bytes. No id is empty, and release 0.4 drops a push
-/// with an empty one.
-const LONG_ID: u8 = 0;
 /// The first byte of a push with a live message.
 const LIVE: u8 = 9;
 /// The first byte of a push about a user's feed.
@@ -359,6 +356,10 @@ fn write_timeline_update(buffer: &mut BytesMut, update: &TimelineUpdate) {
     // The message is last, so it needs no length.
     buffer.put_slice(&update.message);
 }
+
+/// Stands for the length of an id with over 255 bytes. No id is empty, and release 0.4 drops a push
+/// with an empty one.
+const LONG_ID: u8 = 0;
 
 /// Appends an id after its length.
 ///
