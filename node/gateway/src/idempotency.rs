@@ -35,7 +35,7 @@ use tonic::Code;
 
 use crate::Gateway;
 use crate::audit::named_user;
-use crate::intake::direct;
+use crate::direct_alias;
 use crate::unary::conversations::generated_id;
 use crate::unary::deadline;
 
@@ -184,7 +184,7 @@ fn slots_of(tenancy: Tenancy, user: &UserId, request: &Value) -> BTreeSet<Slot> 
     let text = |field: &str| request[field].as_str().unwrap_or_default();
     let mut slots = BTreeSet::from([user.slot()]);
     let mut conversation = text("conversationId").to_owned();
-    direct::resolve(user, &mut conversation);
+    direct_alias::resolve(user, &mut conversation);
 
     // A request names a conversation, or another user, or creates a group whose id is derived from
     // its `request_id`. The names of the fields are those of JSON.

@@ -25,7 +25,8 @@
 //!   rewound. [`metrics`].
 //!
 //! Helpers: `name_index` searches the names of users and groups, and `error_advice` rewords the
-//! errors of posts and threads. [`fuzzing`] exposes private parsers to the fuzz targets.
+//! errors of posts and threads. `direct_alias` expands conversation ids of the form `@bob`.
+//! [`fuzzing`] exposes private parsers to the fuzz targets.
 //!
 //! The admin API and the node use this crate. Shards do not,
 //! and it does not use them: it reaches them through the router, and they reach the streams through
@@ -44,6 +45,7 @@ mod admission;
 mod audit;
 mod backend;
 mod connect;
+mod direct_alias;
 mod error_advice;
 mod features;
 pub mod fuzzing;

@@ -19,7 +19,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 use tonic::Code;
 
 use crate::audit::named_user;
-use crate::intake::direct;
+use crate::direct_alias;
 
 /// The size of the start of a request that is kept for its ids, in bytes. They are its first fields.
 const HEAD_BYTES_MAX: usize = 512;
@@ -81,7 +81,7 @@ pub(crate) fn record(mut entry: RecentError, user: Option<&UserId>, ids: &Reques
     // `@bob` is short for the user's direct conversation with bob. The entry has the full id, by
     // which it is searched.
     let conversation = user
-        .and_then(|user| direct::named(user, &ids.conversation))
+        .and_then(|user| direct_alias::named(user, &ids.conversation))
         .or_else(|| ConversationId::parse(ids.conversation.clone()).ok());
     if let Some(conversation) = conversation {
         conversation.as_str().clone_into(&mut entry.conversation_id);

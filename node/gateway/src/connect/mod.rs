@@ -11,6 +11,7 @@
 //! Owner of the state: the [`Reader`], which is the stream's only task. The state that other tasks
 //! use is in the [`Session`].
 
+mod aliases;
 mod audit;
 pub(crate) mod cursors;
 mod device;
@@ -58,10 +59,10 @@ use crate::connect::device::DiscardReplies;
 use crate::connect::identity::Identity;
 use crate::connect::start_queue::{StartPermit, StartQueue};
 use crate::features::Features;
+use crate::intake::Intake;
 use crate::intake::direct_sends::DirectSends;
 use crate::intake::request_size::check_uncompressed;
 use crate::intake::retry_order::RetryOrder;
-use crate::intake::{Intake, direct};
 use crate::live::Live;
 use crate::live::ephemeral::EPHEMERAL_EVENT_RATE;
 use crate::live::feeds::FeedWatch;
@@ -497,7 +498,7 @@ impl Reader {
                     }
 
                     // This replaces a conversation id such as `@bob` with its full form.
-                    direct::resolve_in_frame(&identity.user, &mut frame);
+                    aliases::resolve_in_frame(&identity.user, &mut frame);
 
                     // A heartbeat retries `join_broadcasts` if that could not read the user's tags.
                     if !self.has_broadcasts && matches!(frame.frame, Some(Frame::Heartbeat(_))) {

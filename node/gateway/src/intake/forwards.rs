@@ -29,7 +29,8 @@ use tokio::time::Instant;
 use tonic::Code;
 
 use crate::admission::work::{self, ORIGINAL_PRICE};
-use crate::intake::{Actor, Draft, Intake, Purpose, content, direct};
+use crate::direct_alias;
+use crate::intake::{Actor, Draft, Intake, Purpose, content};
 
 /// The copies that may have the mark.
 #[derive(Default)]
@@ -90,7 +91,7 @@ impl Intake {
                 continue;
             };
             // The source may name a direct conversation in the short form `@bob`.
-            direct::resolve(actor.user, &mut source.conversation_id);
+            direct_alias::resolve(actor.user, &mut source.conversation_id);
             let seq = Seq(source.seq);
             let conversation = ConversationId::parse(source.conversation_id)?;
 

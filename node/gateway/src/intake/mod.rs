@@ -30,7 +30,6 @@
 //!   [`filter_reports`]: creates the reports that filters ask for. [`late_reviews`]: reviews what
 //!   was accepted while the review webhook was down.
 //! - [`request_size`]: counts the fields of a request before it is decoded.
-//! - [`direct`]: replaces conversation ids of the form `@bob`.
 //! - [`consent`]: asks users before they are added, and spends the budget of new contacts.
 //!   [`direct_sends`]: keeps the sends of a stream in order while a first message is checked.
 //! - [`storage`]: the budget of stored bytes.
@@ -48,7 +47,6 @@
 
 pub(crate) mod consent;
 pub(crate) mod content;
-pub(crate) mod direct;
 pub(crate) mod direct_sends;
 mod draft;
 pub(crate) mod emoji;

@@ -63,8 +63,9 @@ use tokio::time::Instant;
 use crate::Gateway;
 use crate::accounts::active_users::Activity;
 use crate::admission::{bound_keys, work};
+use crate::direct_alias;
 use crate::intake::filter_reports::Flagged;
-use crate::intake::{Accepted, Actor, Draft, Purpose, direct};
+use crate::intake::{Accepted, Actor, Draft, Purpose};
 use crate::{error_advice, tenants};
 
 /// The part of the caller's deadline that is reserved for the answer. It lets the call end with its
@@ -118,7 +119,7 @@ pub(super) async fn answer(
     // Replace `@bob` with the id of the direct conversation. This comes first, because a bound API
     // key, which may use only listed conversations, is checked against the full id.
     if let Some(id) = request.conversation_id_mut() {
-        direct::resolve(&call.user, id);
+        direct_alias::resolve(&call.user, id);
     }
     let conversation = request.conversation_id_mut().map(|id| id.as_str());
     bound_keys::check_chat_call(&call.caller, method, conversation)?;

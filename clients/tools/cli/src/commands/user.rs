@@ -1,6 +1,6 @@
 //! `carillon user`: manages users as the application backend.
 //!
-//! The application backend is the trusted server of the product, which has an API key. So these
+//! The application backend is the trusted caller that has an API key. So these
 //! commands name the user whom they change, and need no `--as`.
 
 mod deletion;

@@ -8,10 +8,7 @@
 //! 42.
 
 use bytes::Bytes;
-use carillon_api::limits::WATCHED_CONVERSATIONS_MAX;
 use carillon_core::{ConversationId, UserId};
-
-use crate::session::frames::{ClientFrame, Frame};
 
 /// The conversation that an id of the form `@bob` or `thread:42,@bob` names; `None` for all other
 /// ids.
@@ -36,35 +33,6 @@ fn with_user(caller: &UserId, id: &[u8]) -> Option<ConversationId> {
 pub(crate) fn resolve(caller: &UserId, id: &mut String) {
     if let Some(conversation) = named(caller, id.as_bytes()) {
         *id = conversation.as_str().to_owned();
-    }
-}
-
-/// Replaces an id of the form `@bob` in a frame.
-pub(crate) fn resolve_in_frame(caller: &UserId, frame: &mut ClientFrame) {
-    match &mut frame.frame {
-        Some(Frame::Send(send)) => {
-            if let Some(conversation) = named(caller, &send.conversation_id) {
-                send.conversation_id = conversation.to_bytes();
-            }
-        }
-        Some(Frame::EphemeralEvent(event)) => resolve(caller, &mut event.conversation_id),
-        Some(Frame::MarkRead(mark)) => resolve(caller, &mut mark.conversation_id),
-        Some(Frame::Watch(watch)) => {
-            // A longer list is rejected later, so its other ids are not worth the work.
-            let ids = watch
-                .conversation_ids
-                .iter_mut()
-                .take(WATCHED_CONVERSATIONS_MAX);
-            ids.for_each(|id| resolve(caller, id));
-        }
-        Some(
-            Frame::Hello(_)
-            | Frame::Activity(_)
-            | Frame::CursorAck(_)
-            | Frame::Heartbeat(_)
-            | Frame::RoundTrips(_),
-        )
-        | None => {}
     }
 }
 
