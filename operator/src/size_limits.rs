@@ -1,4 +1,5 @@
-//! Limits the size of all objects that the operator reads from the API server (decision 0058).
+//! Limits the size of the objects that the operator reads from the API server (decision 0058).
+//! Kubernetes nodes and error responses pass unchanged.
 //!
 //! The process wraps its client once, with [`limit`]. The filter is a byte scanner that holds one
 //! field at a time, and relies on valid JSON from the API server. For example,
@@ -31,7 +32,8 @@ fn bytes_max(key: &[u8]) -> usize {
     match key {
         // The operator never reads it, so it always becomes null.
         b"\"managedFields\"" => 0,
-        // The operator reads Secrets one at a time, and Kubernetes limits them to 1 MiB.
+        // The operator reads Secrets one at a time, and Kubernetes limits them to 1 MiB. Base64
+        // adds a third.
         b"\"data\"" => 2 << 20,
         b"\"annotations\"" | b"\"status\"" => 512 << 10,
         b"\"spec\"" => 256 << 10,

@@ -29,7 +29,8 @@ use crate::quorum::Statuses;
 
 /// Maximum number of entries that follow an entry which no leader has applied: those that were in
 /// flight, and the first ones of later leaders. A stopped leader takes no new commands, so a longer
-/// log suggests that a leader has applied the entry.
+/// log suggests that a leader has applied the entry. `raft.entries_in_flight_max`, 4 by default,
+/// limits those in flight. With a setting above this constant, a safe skip may count as a loss.
 const ENTRIES_BEHIND_MAX: u64 = 64;
 
 /// The entries at which the replicas of a node have stopped.
@@ -52,7 +53,7 @@ fn find(statuses: &Statuses, shard_id: u32, index: u64) -> Option<&FailedEntry> 
     all.find(|entry| (entry.shard_id, entry.index) == (shard_id, index))
 }
 
-/// What a skip of an entry would mean.
+/// What a skip of an entry would mean. A skip also drops the later proposals of the entry's term.
 enum Skip {
     /// Nothing that was acknowledged is lost.
     Safe,
@@ -178,7 +179,9 @@ impl AdminService {
             Skip::Safe | Skip::MayLoseData(_) => {}
         }
 
-        // Nodes without a replica need the record, too: they may lead the shard later.
+        // Nodes without a replica need the record, too: they may lead the shard later. An
+        // unreachable node copies it from its peers (`learn_skips`): before it starts its data
+        // replicas, and while one of its replicas has stopped at an entry.
         let nodes = statuses.iter().filter(|(_, status)| status.is_some());
         let nodes = Vec::from_iter(nodes.map(|(node, _)| *node));
         let calls = nodes

@@ -102,8 +102,8 @@ fn diagnose(meta: &MetaState, statuses: &Statuses, now: TimestampMs) -> ListProb
     }
 }
 
-/// The problem of a cluster whose object stores a copy of it uses, too. `lost_to` is set once an
-/// admin has chosen the other cluster as their owner.
+/// The problem that this cluster and a copy of it use the same object stores. `lost_to` is set once
+/// an admin has chosen the other cluster as their owner.
 fn contest(meta: &MetaState) -> Option<Problem> {
     let contest = meta.ownership.contest.as_ref()?;
     let (state, action) = match contest.lost_to {
@@ -339,7 +339,7 @@ impl<'a> Diagnosis<'a> {
         let (meta, factor) = (self.meta, self.meta.settings.replication_factor);
         // Missing replicas are normal while the factor rises: `replicas_reached` is what all shards
         // have had. But if no node can take them, the controller reports a goal with a shard and no
-        // rule.
+        // rule. One such goal makes all shards need the full factor.
         let is_stuck = |goal: &UnmetGoal| goal.rule.is_empty() && goal.shard_id != 0;
         let needed = if unmet.iter().any(is_stuck) {
             factor
@@ -376,6 +376,7 @@ impl<'a> Diagnosis<'a> {
             if count >= factor as usize {
                 continue;
             }
+            // Fewer working replicas than voters is a fault, even while the factor rises.
             if count < quorum.voters.max(needed as usize) {
                 found
                     .reduced

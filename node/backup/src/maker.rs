@@ -40,7 +40,8 @@ use crate::{BackupStore, HEARTBEAT_INTERVAL, IN_PROGRESS, MANIFEST, NodeContext,
 const REACH_MAX: Duration = Duration::from_secs(2);
 /// Timeout of the steps during which shards are paused.
 /// Each node has its own, shorter limit (`PAUSE_MAX`), after which its shards continue. So a
-/// coordinator that fails cannot keep them paused.
+/// coordinator that fails cannot keep them paused. A node that reaches its limit ends its stream
+/// with an error, so the attempt fails and all shards are paused again.
 pub(super) const STEP_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of attempts to find all shards with a leader at the same time.
 const SNAPSHOT_ATTEMPTS_MAX: u32 = 20;
@@ -199,8 +200,10 @@ pub async fn make(
         // The parts have log positions, so the log archive can be replayed after them.
         is_archive_base: true,
         is_automatic: request.is_automatic,
+        // No backup has uploaded files, so it omits them whenever the cluster has any.
         omits_uploads: context.has_uploads,
-        // Tells the next backup which range of slots it must store without deltas.
+        // A *delta* stores only the changes to an earlier backup's data. Backups take turns to
+        // store one range of slots in full, and this tells the next backup which range is due.
         turn: previous.map_or(0, |previous| previous.turn_at(at.0)),
         erased_ms,
         number,
@@ -224,7 +227,8 @@ pub async fn make(
     Ok(manifest)
 }
 
-/// The file that marks a backup as running. It blocks the deletion of files until it is too old.
+/// The file that marks a backup as running. It blocks the deletion of files until it is older than
+/// `HEARTBEAT_TIMEOUT`, one hour.
 struct InProgressMarker<'a> {
     store: &'a BackupStore,
     path: object_store::path::Path,
@@ -299,7 +303,8 @@ struct ClusterSnapshot {
     /// The first and the last slot of each shard. A *slot* is a hash value of ids.
     slots: Vec<(u16, u16)>,
     at: TimestampMs,
-    /// See [`Manifest::erased_ms`].
+    /// When the last erasure of users ended. If the base has another time, the copies make no
+    /// deltas, which would keep files with data of erased users in use.
     erased_ms: i64,
     /// Maximum pause of the shards.
     pause: Duration,

@@ -21,8 +21,8 @@
 //! within the follower's lease. So the success of a much older request is ignored, and the success
 //! of the later request answers both.
 //!
-//! Invariants: in flight ≤ `IN_FLIGHT_MAX`, with consecutive sequence numbers. After an error or a
-//! partial success the stream ends.
+//! Invariants: in flight ≤ `IN_FLIGHT_MAX`, with consecutive sequence numbers. After an error, or a
+//! partial success that lacks entries of its request, the stream ends.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -104,7 +104,7 @@ struct InFlight {
     last: Option<LogId>,
     response: Option<AppendResponse>,
     /// The request has no entries and may never have been sent. The success of a later request
-    /// answers it.
+    /// answers it. Unlike `AppendStream::held`, this stays set after the request is sent.
     held: bool,
     accepted_at: Instant,
     /// A much later request ends at the same entry. Only the success of a later request answers it.
@@ -243,8 +243,8 @@ where
                 if !front.held && !front.is_outdated {
                     return None;
                 }
-                // The success of a later request implies that of the held one. Any other answer
-                // ends the stream and is reported by the later request.
+                // The success of a later request implies that of a held or outdated one. After any
+                // other answer, the stream drops this request and reports only the later one.
                 let success = matches!(answer, AppendResponse::Success);
                 match self.in_flight.front_mut() {
                     Some(front) if success => front.response = Some(AppendResponse::Success),

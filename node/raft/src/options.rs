@@ -47,7 +47,8 @@ impl SkippedEntries {
     }
 }
 
-/// The options of a group. They must be the same on all replicas of a shard.
+/// The options of a group. They must be the same on all replicas of a shard. For `skipped`, nodes
+/// copy each other's records, and restart a replica that has started with an older list.
 #[derive(Debug, Clone)]
 pub struct GroupOptions {
     /// Interval between the heartbeats of an idle leader. Default 150 ms.

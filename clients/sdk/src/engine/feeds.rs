@@ -25,7 +25,8 @@ use crate::error::{Error, Result};
 use crate::model::{Delivery, FeedState, Status, TimelineItem};
 use crate::updates::{Publisher, Reader};
 
-/// Calls of one read. Only pages that are empty, or cut by their bytes, need more than two.
+/// Maximum number of calls of one read. A read needs more than two only if pages are empty, or cut
+/// by the node's limits on their entries or bytes.
 const PAGES_MAX: usize = 50;
 
 /// What the app asks of the window before it is read again.
@@ -206,6 +207,8 @@ impl Engine {
 
     /// Drops the messages and page tokens of an earlier history generation. The generation changes
     /// when the cluster may have lost data, as in a restore.
+    ///
+    /// This cancels no read. `start_over` has cancelled all requests before, in `stop_session`.
     pub(super) fn clear_feeds(&mut self) {
         let newest = self.newest_of_feed();
         for feed in self.feeds.values_mut() {
@@ -341,6 +344,7 @@ impl Engine {
 
     fn feed_items(&self, feed: &mut FeedView, users: &mut Users) -> Result<Vec<Arc<TimelineItem>>> {
         let mut expiry = Expiry::new(&self.clock);
+        // Deleted messages and system messages have no content.
         feed.messages
             .retain(|post| post.message.content().is_some() && !expiry.has_expired(&post.message));
         let mut items = Vec::with_capacity(feed.messages.len());

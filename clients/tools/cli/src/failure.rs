@@ -43,8 +43,8 @@ pub fn because(
     })
 }
 
-/// The error of a command that continues where it has stopped. The message advises a repeat, unless
-/// the state of the cluster forbids the call: then the cause says what to do.
+/// The error of a resumable command: a second run continues the first. The message advises a
+/// repeat, unless the state of the cluster forbids the call: then the cause says what to do.
 pub fn interrupted(cause: ClientError, message: &str) -> anyhow::Error {
     let message = match cause {
         ClientError::FailedPrecondition(_) => message.to_owned(),
@@ -125,6 +125,7 @@ fn advice_on(error: &anyhow::Error) -> Option<String> {
 
     // `Unavailable` has no reason code, so parts of the node's message tell its cases apart. They
     // must match the node's wording, and precede the general arm, whose advice applies otherwise.
+    // The wording for standbys is in node/api/src/error.rs, and that for formats in node/backup.
     let text = match error.downcast_ref::<ClientError>()? {
         ClientError::Unavailable { message, .. } if message.contains(TLS_ANSWER) => {
             "set --ca (CARILLON_CA) to the file with the cluster's CA certificate"

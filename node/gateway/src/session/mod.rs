@@ -9,12 +9,12 @@
 //! The reader task handles the client's frames, and the response body writes the queue to the
 //! connection. Other tasks queue answers, and *push* entries of the user's inbox, the numbered list
 //! of everything new. A push never waits: a full queue drops it, and the client later gets a
-//! `Resync` frame that makes it read the missed entries. Pushes return the body's waker instead of
-//! calling it, so that a burst of them causes one write.
+//! `Resync` frame that makes it read the missed entries. Pushes of entries return the body's waker
+//! instead of calling it, so that a burst of them causes one write.
 //!
 //! A stream ends in one of two ways. `finish` and `send_away` first wait for the answers to its
-//! sends. The other methods that end it do so at once, and [`Unsent`] says whether the queued
-//! frames still go out. A *send* is a client's request to store a message.
+//! sends and read marks. The other methods that end it do so at once, and [`Unsent`] says whether
+//! the queued frames still go out. A *send* is a client's request to store a message.
 //!
 //! Owner of the state: the mutex around the queue. It is held while one frame is encoded; wakers
 //! are called after it is released.
@@ -190,8 +190,8 @@ impl Session {
     }
 
     /// Queues a message of a large group or a room, as a complete frame. Returns the waker that
-    /// must be woken to send it. Without `is_member`, the stream takes it only if it has entered
-    /// the room.
+    /// must be woken to send it. `is_member` says whether the user is a member of the large group.
+    /// Without it, the stream takes the message only if it has entered the room.
     #[must_use]
     pub fn push_timeline(
         &self,
@@ -225,9 +225,9 @@ impl Session {
         self.change(|queue| queue.timeline_head(group, last, is_member));
     }
 
-    /// Enters a room. Returns false if the stream is already in it, or is not live. A room has no
-    /// members, so a stream gets its messages only while it is in it. A stream is live from its
-    /// `Welcome` until it ends.
+    /// Enters a room. Returns false if the stream is already in it, is in the maximum number of
+    /// rooms, or is not live. A room has no members, so a stream gets its messages only while it is
+    /// in it. A stream is live from its `Welcome` until it ends.
     pub fn enter_room(&self, room: &ConversationId) -> bool {
         let mut inner = self.inner.lock();
         inner
@@ -345,7 +345,7 @@ impl Session {
         self.inner.lock().queue.delivered_through()
     }
 
-    /// The client sends no more frames. The stream ends once every send is answered.
+    /// The client sends no more frames. The stream ends once all sends and read marks are answered.
     pub fn finish(&self) {
         self.change(|queue| queue.finish(End::orderly()));
         self.reader.wake();
@@ -359,8 +359,8 @@ impl Session {
         }
     }
 
-    /// Asks the client to connect to another node. The stream ends once every send is answered.
-    /// Returns false if it is already ending.
+    /// Asks the client to connect to another node. The stream ends once all sends and read marks
+    /// are answered. Returns false if it is already ending.
     pub fn send_away(
         &self,
         message: &str,

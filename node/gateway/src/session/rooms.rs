@@ -8,7 +8,8 @@
 //! that wait for it.
 //!
 //! Owner of the state: the session's queue. Invariants: a stream has entered at most [`ROOMS_MAX`]
-//! rooms, and each has at most [`ROOM_WAITING_MAX`] waiting frames, which are sent in order.
+//! rooms, not counting broadcasts. Each room has at most [`ROOM_WAITING_MAX`] waiting frames, which
+//! are sent in order.
 
 use std::collections::VecDeque;
 

@@ -6,7 +6,8 @@
 //! new. The messages of *large groups* are in no inbox, so those groups' shards supply a *summary*.
 //!
 //! Each response has a *change token*: the end of the inbox, and the ends of the large groups. With
-//! it as `changed_after`, a later call returns only the rows that have changed.
+//! it as `changed_after`, a later call returns only the rows that have changed. A client that reads
+//! several pages keeps the token of the first.
 
 use carillon_api::error::Failure;
 use carillon_api::limits::PAGE_ENTRIES_DEFAULT;
@@ -53,7 +54,8 @@ impl Call {
             summaries: Default::default(),
         };
         // The generation changes when a recovery may have lost data. `rewind_inbox` needs the one
-        // from before the rows were read.
+        // from before the rows were read. If it has changed since, the rows and the previews may be
+        // of different histories, and `rewind_inbox` removes nothing.
         let history_generation = self.gateway.history_generation();
         let (mut list, mut token) = self.rows(query.clone(), earlier.as_ref()).await?;
         let mut previews = self.previews(&list.rows).await?;
@@ -83,13 +85,14 @@ impl Call {
         }
 
         let conversations = self.complete_rows(&list.rows, previews).await?;
-        // A page may end early because of its size in bytes.
+        // A page may end early because of its size in bytes, but always keeps its first row.
         let more = list.more || conversations.len() < list.rows.len();
         let last = list.rows[..conversations.len()].last().filter(|_| more);
         Ok(v1::ListConversationsResponse {
             conversations,
             next_page_token: CONVERSATIONS.after(last.map(ListedRow::cursor).as_ref()),
             unread_total: list.unread_total,
+            // Unlike `unread_total`, this follows each conversation's notification level.
             badge: list.badge,
             change_token: CHANGES.after(Some(&token)),
             inbox_head: token.inbox_head,
@@ -115,6 +118,8 @@ impl Call {
                 .is_some_and(|earlier| !earlier.contains(group.as_str(), summary.last_seq.0));
         }
         // The summaries belong to the read positions of the first answer. So does the token.
+        // With the second answer's version, the next call would miss changes between the scans that
+        // the summaries lack.
         let ends = summaries
             .iter()
             .map(|(group, summary)| (group.as_str(), summary.last_seq.0));

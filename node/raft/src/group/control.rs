@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use super::{Group, GroupError, Leadership, Role, redirect, stopped};
 use crate::types::{RaftReplica, ReplicaNode, TypeConfig, log_id_of, position_of};
 
-/// Maximum number of entries that the target of a leadership transfer may lag behind. The target
-/// receives these entries with the transfer request.
+/// Maximum number of entries that the target of a leadership transfer may lag behind. The transfer
+/// request carries no entries: the target receives them through normal replication.
 const TRANSFER_LAG_ENTRIES_MAX: u64 = 64;
 
 /// Why a leadership transfer failed.
@@ -313,8 +313,8 @@ impl Group {
         self.inner.deferral.set(defers);
     }
 
-    /// Starts a normal election at once, for a group without a leader. Does nothing if this replica
-    /// is not a voter.
+    /// Starts a normal election at once, for a group without a leader, such as the new shard of a
+    /// split. Does nothing if this replica is not a voter.
     ///
     /// # Errors
     /// If the group has stopped.

@@ -37,7 +37,7 @@ use crate::values::Values;
 pub const HITS_MAX: usize = 200;
 /// Maximum length of [`SearchResults::conversations`].
 pub const TOP_CONVERSATIONS_MAX: usize = 100;
-/// Number of hits after which the search checks its time limit.
+/// Number of visited matches, including those that are no hits, between checks of the time limit.
 const HITS_BETWEEN: u64 = 1_024;
 
 /// A searchable snapshot of the index at the last commit. Cheap to clone.
@@ -122,7 +122,7 @@ pub struct SearchResults {
     /// The conversations with the most hits, and the number of hits in each.
     pub conversations: Vec<(String, u64)>,
     /// Whether the search finished within its time limit. If not, `total` is a lower bound, and
-    /// hits may be missing on the page.
+    /// hits may be missing on the page. Later pages do not return missed hits before the cursor.
     pub is_complete: bool,
 }
 
@@ -174,7 +174,10 @@ impl Index {
             scope,
             exclusions: &exclusions,
             until: exclusions.until,
+            // The planner clears this if it runs out of time while it reads the words of a prefix.
             is_complete: Cell::new(true),
+            // Set if the time limit ends a test of messages. Unlike above, later matches may then
+            // be wrong, so the visits stop.
             is_cut_off: exclusions.is_cut_off.clone(),
         };
         let weight = planner.plan_in_scope(&query.0)?.weight(if is_scored {

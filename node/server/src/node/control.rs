@@ -86,7 +86,8 @@ impl NodeControl for Node {
             }
 
             // The record on disk also has replicas that do not run. One whose deletion has begun
-            // does not count.
+            // does not count. `Rebuilding` is a replica that is being created from the previous
+            // one's state and log.
             let Some(local) = self.local.all().get(&shard).copied() else {
                 return Ok(None);
             };
@@ -104,7 +105,11 @@ impl NodeControl for Node {
     }
 
     /// The last slot that this node's replica has after its whole log, if the map has another one.
-    /// The two then disagree about a split or merge.
+    /// The two then disagree about a split or merge. Returns `None` without reading the log if the
+    /// applied state already has the slots of the map.
+    ///
+    /// A recovery passes the slot to `MetaState::missed_splits`. A survivor that has missed splits
+    /// takes their slots back. One that has missed a merge blocks the recovery.
     fn other_last_slot(&self, shard: ShardId) -> BoxFuture<'_, anyhow::Result<Option<Slot>>> {
         Box::pin(async move {
             let placed = self.cluster().meta().map.shard(shard).map(|of| of.slots);
@@ -118,7 +123,7 @@ impl NodeControl for Node {
             // The log may hold splits and merges that the state has not applied yet.
             carillon_raft::visit_unapplied(self.log.group(GroupId(shard.0)), applied, |payload| {
                 // A split or merge is alone in its batch, so only the first command of such a batch
-                // is read.
+                // is read. `next_sized` returns the decoded command and its size.
                 let batch = is_exclusive_batch(&payload).then(|| BatchReader::new(payload));
                 let command = batch.and_then(|batch| batch.ok()?.next_sized()?.0.ok());
                 let next = match command {

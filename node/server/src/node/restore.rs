@@ -5,9 +5,9 @@
 //! each shard has a range of them. All initial replicas install the same state and voters, so their
 //! group needs no further initialization.
 //!
-//! Has no state: the meta group's state names the backup. Invariant: no Raft group of such a
-//! cluster starts without that state. A replica that cannot fetch it waits until another replica
-//! leads the shard and sends a snapshot.
+//! Has no state: the meta group's state names the backup. Invariant: a replica without the restored
+//! state never initializes its Raft group. A replica that cannot fetch the backup waits until
+//! another replica leads the shard. It then starts empty and without voters, and gets a snapshot.
 
 use std::time::Duration;
 
@@ -61,8 +61,9 @@ impl Node {
         let me = voters
             .iter()
             .position(|voter| voter.node == self.config.node());
-        // Old messages are in segments of the cold tier, an object store. The replicas divide the
-        // copying of these segments: `share` is this one's index and their number.
+        // Old messages are in segments of the cold tier, an object store. `share` is this replica's
+        // index and the number of replicas. It decides only at which segment the copying starts.
+        // Each replica checks all segments and copies the missing ones, so none depends on another.
         let share = (me.unwrap_or(0), voters.len());
         let cold = self.services.cold.as_deref();
         tracing::info!(

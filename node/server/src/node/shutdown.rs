@@ -42,6 +42,8 @@ impl Node {
         let spread = sessions.begin_stop();
         let streams = u32::try_from(sessions.count()).unwrap_or(u32::MAX);
         // Clients leave at a limited rate, so their time comes on top of the configured one.
+        // `moving` is that time at the slowest rate, 5 ms for each client. `spread` is the shortest
+        // time, 0.25 ms for each.
         let moving = Duration::from_secs(1) * streams / DRAIN_STREAMS_PER_S_MIN;
         let limit = self.config.shutdown_timeout + moving;
         if timeout(limit, self.shut_down_in_order(spread))
@@ -58,13 +60,14 @@ impl Node {
     /// Runs the steps of the stop. `spread` is the time over which the clients leave.
     async fn shut_down_in_order(self: &Arc<Self>, spread: Duration) {
         // Leaders go first: the other nodes resume their subscriptions before they get more
-        // devices. Each wait gets a quarter of the timeout, so that a stuck one leaves time for the
-        // flush. Followers elect a leader for a shard whose transfer has not ended.
+        // devices. Transfers, the closing of streams and the wait for operations each get a quarter
+        // of the timeout, to leave time for the flush. Only the total limit applies to other steps.
+        // Followers elect a leader for a shard whose transfer has not ended.
         let quarter = self.config.shutdown_timeout / 4;
         let _ = timeout(quarter, self.transfer_all_leaders()).await;
         let began = Instant::now();
-        // `move_clients` asks only the streams to go. Waiting calls end automatically over the
-        // spread, so the sleep gives them that time.
+        // `move_clients` asks only the streams to go. Each waiting `Sync` call ends at a random
+        // time within `spread`, so the sleep gives them that time.
         tokio::join!(self.gateway.move_clients(spread), sleep(spread));
 
         // While many clients were moved, this node may have won an election, or a lagging follower may

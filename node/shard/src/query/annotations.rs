@@ -155,7 +155,7 @@ impl Answerable for query::Receipts {
 }
 
 /// The last entry of a direct conversation that a device of `user` has acknowledged. It is 0 if
-/// `user` blocks `reader`.
+/// `user` blocks `reader`, in any mode. Here `reader` asks, and `user` is the other member.
 impl Answerable for query::Delivered {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(

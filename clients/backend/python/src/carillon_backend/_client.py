@@ -67,6 +67,7 @@ class BaseClient:
         headers = dict(self._headers)
         for name, text in (("carillon-reason", reason), ("carillon-actor", actor)):
             # A header must be ASCII. An empty text also removes that of an earlier `with_audit`.
+            # The cut may split a character, which the node decodes as U+FFFD.
             headers[name] = urllib.parse.quote(text.encode(errors="replace")[:AUDIT_TEXT_BYTES_MAX])
         client = copy.copy(self)
         client._headers = tuple((name, value) for name, value in headers.items() if value)

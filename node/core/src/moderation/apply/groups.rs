@@ -47,10 +47,13 @@ impl Apply for ModerateGroup {
                 member,
                 banned_until,
             } => {
+                // If the member is the owner, a small group gets a successor. A large group with
+                // other members rejects the removal with `OwnerRequired`.
                 let removed = (vec![member.clone()], banned_until);
                 remove_users(view, cx, conversation, group, &member, removed)
             }
             GroupModeration::Mute { member, until } => {
+                // The member is both the hidden actor and the target.
                 mute(view, cx, conversation, group, member.clone(), member, until)
             }
             GroupModeration::NewOwner(user) => {

@@ -108,6 +108,7 @@ function Privacy() {
   );
 }
 
+// Apps can also show this list outside the dialog, so it sets its own class and text direction.
 export function DeviceList() {
   const { chat, texts, formats } = useEnvironment();
   const { ask, feedback } = useAction();
@@ -120,7 +121,8 @@ export function DeviceList() {
         {device => {
           const { device_id: id = "", platform = "" } = device;
           const isPhone = Object.hasOwn(PHONES, platform);
-          // This device has no such button: it must sign out instead, which also erases its local data.
+          // Only the rows of other devices offer this. The current device must sign out instead,
+          // which also erases its local data.
           const remove = {
             label: texts.removeDevice,
             text: texts.askRemoveDevice,
