@@ -16,7 +16,7 @@ declare -A SELECTION=(
     [fuzz]="$CARILLON_TESTED --example fuzzer"
 )
 # Duration of a first build on two cores; docs/internals/build-times.md has the measurements.
-declare -A MINUTES=([run-dev]="6 to 10" [kubernetes-dev]="7 to 14" [all-test]="11 to 32")
+declare -A MINUTES=([run-dev]="3 to 10" [test-dev]="1 to 12" [kubernetes-dev]="7 to 14" [all-test]="9 to 32")
 what=${1:?usage: scripts/build/dev.sh run|kubernetes|test|all|fuzz}
 if [[ ${OPTIMIZE:-0} != [01] ]]; then
     echo "error: OPTIMIZE is '$OPTIMIZE'; set it to 1 or 0" >&2
