@@ -75,4 +75,13 @@ if [ $status = $NO_TESTS_STATUS ]; then
 fi
 echo $status >"$results/rust.status"
 scripts/test/summary.py "$results" $SECONDS
-[ "$size" != short ] || [ $# != 0 ] || echo "$LEFT_OUT"
+if [[ $size = short && $# = 0 ]]; then
+    # Nextest ignores a name that matches no test.
+    for scenario in $(grep -oP 'test\(=\K[^)]+' <<<"$SHORT"); do
+        if ! grep -qF "name=\"$scenario\"" "$results/rust.xml"; then
+            echo "error: the scenario $scenario has not run; correct its name in $0" >&2
+            exit 1
+        fi
+    done
+    echo "$LEFT_OUT"
+fi
