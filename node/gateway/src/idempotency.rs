@@ -26,6 +26,7 @@ use carillon_process::disk;
 use carillon_proto::IDEMPOTENCY_KEY_METADATA_KEY;
 use carillon_proto::errors::Retry;
 use carillon_proto::methods::{Method, takes_idempotency_key};
+use carillon_routing::operation::OperationError;
 use carillon_routing::router::with_key;
 use futures_util::future::try_join_all;
 use http::{HeaderMap, HeaderValue};
@@ -57,7 +58,12 @@ impl KeyHeaders {
     /// ignores the key, as these do.
     pub fn of(gateway: &Arc<Gateway>, method: &Method, headers: &HeaderMap) -> Option<Box<Self>> {
         let key = headers.get(IDEMPOTENCY_KEY_METADATA_KEY)?;
-        gateway.router.require(ClusterVersion::V2).ok()?;
+        // A node that does not know the version yet keeps the key. Its router then rejects the steps
+        // with an error that allows a retry.
+        let version = gateway.router.require(ClusterVersion::V2);
+        if matches!(version, Err(OperationError::UpgradeNotFinalized { .. })) {
+            return None;
+        }
         takes_idempotency_key(method.name()).then(|| {
             Box::new(Self {
                 gateway: gateway.clone(),

@@ -36,6 +36,7 @@ impl From<OperationError> for Failure {
             OperationError::ShuttingDown => Self::draining(),
             OperationError::ReadOnly => Self::standby(),
             OperationError::Loading => Self::standby_behind(),
+            OperationError::NoClusterState => Self::new(Reason::NoLeader, message),
             OperationError::Moved => {
                 let message = format!("{message}; try again");
                 Self::new(Reason::RoutingChanged, message)

@@ -92,6 +92,9 @@ pub enum OperationError {
     /// The shard is part of a standby and loads a base backup, so it lacks the data for a query.
     #[error("the standby is loading a base backup, and cannot be read until that is done")]
     Loading,
+    /// The node has just started or joined, and does not know the cluster version yet.
+    #[error("this node has not received the state of the cluster yet; try again")]
+    NoClusterState,
     /// A bug or a damaged frame.
     #[error("internal error: {0}")]
     Internal(String),

@@ -335,13 +335,18 @@ impl Router {
     /// Checks that the cluster has at least this version.
     ///
     /// # Errors
-    /// [`OperationError::UpgradeNotFinalized`].
+    /// [`OperationError::UpgradeNotFinalized`], or [`OperationError::NoClusterState`] while this node
+    /// cannot tell.
     pub fn require(&self, needs: ClusterVersion) -> Result<(), OperationError> {
-        let version = self.cluster.meta().cluster_version;
-        if needs > version {
-            return Err(OperationError::UpgradeNotFinalized { needs, version });
+        let meta = self.cluster.meta();
+        let version = meta.cluster_version;
+        if needs <= version {
+            Ok(())
+        } else if meta.exists() {
+            Err(OperationError::UpgradeNotFinalized { needs, version })
+        } else {
+            Err(OperationError::NoClusterState)
         }
-        Ok(())
     }
 
     /// Executes a command in the meta group.

@@ -685,6 +685,12 @@ async fn loading_standby_rejects_reads_and_writes_with_their_own_errors() {
 async fn rejects_operations_of_next_cluster_version() {
     let mut fixture = Fixture::new();
     let deadline = Instant::now() + LATE;
+    let too_early = fixture.router.command_at(SLOT, &NextVersion, deadline);
+    assert_eq!(too_early.await, Err(OperationError::NoClusterState));
+
+    let mut meta = MetaState::clone(&fixture.router.cluster.meta());
+    meta.cluster_id = "known".to_owned();
+    fixture.router.cluster.set_meta(Arc::new(meta));
     let rejected = fixture.router.command_at(SLOT, &NextVersion, deadline);
     let version = fixture.router.cluster.meta().cluster_version;
     let needs = ClusterVersion::MAX.next();
