@@ -66,8 +66,11 @@ export async function open(cluster: Cluster, view = "/", person?: Person) {
     request => /^(blob:|data:|https?:\/\/127\.0\.0\.1:)/.test(request.url()) || faults.push(request.url()),
   );
   page.on("console", message => {
-    // The browser logs each call that fails, and the page shows those.
-    const isExpected = message.text().startsWith("Failed to load resource");
+    // The browser logs each call that fails, and the page shows those. When a session ends, a stream may
+    // also reconnect before the page has learned that.
+    const isExpected = /^Failed to load resource|^WebSocket .* HTTP Authentication failed/.test(
+      message.text(),
+    );
     if (message.type() === "error" && !isExpected) faults.push(message.text());
   });
   onTestFinished(async ({ task }) => {
