@@ -1,7 +1,7 @@
 // Who sees content, and what the audit log says about it. Each person signs in with one role.
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { checkScreen, open, shareCluster } from "./harness.ts";
+import { checkScreen, open, shareCluster, signedOut } from "./harness.ts";
 import { button, people, see } from "./people.ts";
 
 const cluster = await shareCluster({ secure: true, sections: () => "[search]\n" });
@@ -119,6 +119,7 @@ test("an agent answers under their own user id, and the browser stores no messag
   expect([before, await devices()]).toEqual([2, 2]);
 
   // The session ends while the agent does nothing.
+  signedOut.add(page);
   const file = `${cluster.directory}/api-keys.toml`;
   writeFileSync(file, readFileSync(file, "utf8").replace('["agent"]', '["viewer"]'));
   await page.getByLabel("API key").waitFor();

@@ -43,6 +43,9 @@ async function serveFiles(context: BrowserContext, origin: string) {
   }
 }
 
+/** The pages whose session a test has ended. Their stream may reconnect before they learn that. */
+export const signedOut = new WeakSet<Page>();
+
 /** Opens a view, such as "/users/bob", in a new browser profile. In a secure cluster, `person` signs in. */
 export async function open(cluster: Cluster, view = "/", person?: Person) {
   const context = await browser.newContext({
@@ -66,11 +69,10 @@ export async function open(cluster: Cluster, view = "/", person?: Person) {
     request => /^(blob:|data:|https?:\/\/127\.0\.0\.1:)/.test(request.url()) || faults.push(request.url()),
   );
   page.on("console", message => {
-    // The browser logs each call that fails, and the page shows those. When a session ends, a stream may
-    // also reconnect before the page has learned that.
-    const isExpected = /^Failed to load resource|^WebSocket .* HTTP Authentication failed/.test(
-      message.text(),
-    );
+    // The browser logs each call that fails, and the page shows those.
+    const text = message.text();
+    const isRejectedStream = signedOut.has(page) && /^WebSocket .* HTTP Authentication failed/.test(text);
+    const isExpected = text.startsWith("Failed to load resource") || isRejectedStream;
     if (message.type() === "error" && !isExpected) faults.push(message.text());
   });
   onTestFinished(async ({ task }) => {
