@@ -23,6 +23,8 @@ pub const REPLACEMENT_AFTER_MIN: Duration = Duration::from_secs(30);
 pub const REPLACEMENT_AFTER_MAX: Duration = Duration::from_secs(168 * 3600);
 /// Maximum of `updateStrategy.finalizeAfter`, as in the cluster settings.
 pub const FINALIZE_AFTER_MAX: Duration = Duration::from_secs(28 * 24 * 3600);
+/// Minimum of `updateStrategy.progressDeadline`. Even a small node needs some seconds to start.
+pub const PROGRESS_DEADLINE_MIN: Duration = Duration::from_secs(10);
 /// Maximum of `tls.rotation.overlap`.
 pub const OVERLAP_MAX: Duration = Duration::from_secs(720 * 3600);
 /// Bounds of `console.sessionTtl`.

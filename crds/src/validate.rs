@@ -23,8 +23,9 @@ use crate::cluster::{
 };
 use crate::limits::{
     ARCHIVE_INTERVAL_MIN, FINALIZE_AFTER_MAX, NAME_BYTES_MAX, NODES_MAX, OFFLOAD_AFTER_MIN,
-    OVERLAP_MAX, REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN, REPLICATION_FACTOR_MAX,
-    SESSION_TTL_MAX, SESSION_TTL_MIN, SHARDS_MAX, UPLOAD_BYTES_MAX, URL_TTL_MAX, URL_TTL_MIN,
+    OVERLAP_MAX, PROGRESS_DEADLINE_MIN, REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN,
+    REPLICATION_FACTOR_MAX, SESSION_TTL_MAX, SESSION_TTL_MIN, SHARDS_MAX, UPLOAD_BYTES_MAX,
+    URL_TTL_MAX, URL_TTL_MIN,
 };
 use crate::quantity;
 use crate::schedule::Schedule;
@@ -280,6 +281,11 @@ fn check_delays(spec: &ImClusterSpec, check: &mut impl FnMut(bool, &'static str,
         delay.is_ok_and(|delay| delay.map(Duration::from) <= Some(FINALIZE_AFTER_MAX)),
         "spec.updateStrategy.finalizeAfter",
         "must be at most 28d, or never",
+    );
+    check(
+        Duration::from(spec.update_strategy.progress_deadline) >= PROGRESS_DEADLINE_MIN,
+        "spec.updateStrategy.progressDeadline",
+        "must be at least 10s",
     );
     let after = Duration::from(spec.failure_replacement.after);
     check(

@@ -457,7 +457,10 @@ fn rejects_changes_of_immutable_fields() {
             "spec.storage.size must not shrink",
         ),
         (
-            vec![("spec/storage/warm", json!({"size": "1Ti"}))],
+            vec![
+                ("spec/storage/warm", json!({"size": "1Ti"})),
+                ("status", json!({"warmVolumeSize": "1Ti"})),
+            ],
             vec![],
             "spec.storage.warm cannot be removed",
         ),

@@ -65,7 +65,10 @@ const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
 pub const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
 /// Label with the member that an object belongs to.
 pub const MEMBER_LABEL: &str = "carillon.dev/member";
+/// On a Pod: its revision. On a claim: the revision of its member's next Pod.
 pub const REVISION_ANNOTATION: &str = "carillon.dev/revision";
+/// On a claim: a Pod of the member has been ready since it got that revision.
+pub const BEEN_READY_ANNOTATION: &str = "carillon.dev/has-been-ready";
 pub const VERSION_ANNOTATION: &str = "carillon.dev/version";
 /// On a Pod: the image that the operator has asked for. An admission webhook may rewrite the
 /// container's.
@@ -117,7 +120,21 @@ pub struct Context<'a> {
     pub image: String,
 }
 
-impl Context<'_> {
+impl<'a> Context<'a> {
+    /// The context of this ImCluster with an earlier spec, which names the image that it has run.
+    pub fn of_spec(&self, cluster: &'a ImCluster) -> Context<'a> {
+        Context {
+            cluster,
+            version: cluster.spec.version.clone(),
+            image: cluster
+                .spec
+                .image
+                .clone()
+                .unwrap_or_else(|| self.image.clone()),
+            ..*self
+        }
+    }
+
     /// The name at which all clients reach a member, if the spec gives it one.
     pub fn public_host(&self, member: &MemberName) -> Option<String> {
         let per_member = self.cluster.spec.service.per_member.as_ref()?;

@@ -228,6 +228,7 @@ fn event_of(step: &Step) -> Option<StepEvent<'_>> {
         Step::CreateVolume { .. }
         | Step::DeleteVolume { .. }
         | Step::MarkVolume { .. }
+        | Step::MarkRevision { .. }
         | Step::SealPod { .. }
         | Step::ReleaseVolume { .. } => return None,
     };

@@ -41,6 +41,7 @@ pub mod process;
 pub mod queue;
 pub mod reconcile;
 pub mod resolve;
+pub mod revisions;
 pub mod rotation;
 pub mod scaling;
 pub mod secrets;

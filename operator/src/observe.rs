@@ -28,11 +28,11 @@ use carillon_operator_plan::{self as plan, HostName, MemberName, NodeId, Revisio
 
 use crate::build::kinds::{CLAIM, Kind, POD};
 use crate::build::{
-    CLUSTER_ID_ANNOTATION, IMAGE_ANNOTATION, LEAVING_LABEL, NEW_PLACE_ANNOTATION, NODE_ANNOTATION,
-    NODE_CONTAINER, NODE_POOL_ANNOTATION, PREFLIGHT_LABEL, RELEASED_ANNOTATION,
-    REPLACES_ANNOTATION, RESTORE_ANNOTATION, REVISION_ANNOTATION, SPEC_ANNOTATION,
-    START_ANNOTATION, STORAGE_CLASS_ANNOTATION, VERSION_ANNOTATION, WARM_ANNOTATION, names, pod,
-    restore_in_place,
+    BEEN_READY_ANNOTATION, CLUSTER_ID_ANNOTATION, IMAGE_ANNOTATION, LEAVING_LABEL,
+    NEW_PLACE_ANNOTATION, NODE_ANNOTATION, NODE_CONTAINER, NODE_POOL_ANNOTATION, PREFLIGHT_LABEL,
+    RELEASED_ANNOTATION, REPLACES_ANNOTATION, RESTORE_ANNOTATION, REVISION_ANNOTATION,
+    SPEC_ANNOTATION, START_ANNOTATION, STORAGE_CLASS_ANNOTATION, VERSION_ANNOTATION,
+    WARM_ANNOTATION, names, pod, restore_in_place,
 };
 use crate::cluster::Endpoint;
 use crate::ownership::{self, Ownership};
@@ -204,8 +204,18 @@ fn add_claims(owner: &ImCluster, objects: &Objects, kubernetes: &mut Kubernetes)
             continue;
         }
         if volume == Volume::Warm {
-            superseded.extend(has_other_class(owner, claim, Volume::Warm).then(|| member.clone()));
-            kubernetes.warm.insert(member, parse_warm_claim(claim));
+            let (requested_bytes, capacity_bytes) = sizes(claim);
+            // A claim without a volume is only replaced, and its member stays.
+            let is_other = has_other_class(owner, claim, Volume::Warm);
+            superseded.extend((is_other && capacity_bytes.is_some()).then(|| member.clone()));
+            let warm = plan::WarmClaim {
+                uid: Uid(claim.uid().unwrap_or_default()),
+                requested_bytes,
+                capacity_bytes,
+                terminating: claim.metadata.deletion_timestamp.is_some(),
+                is_superseded: is_other && capacity_bytes.is_none(),
+            };
+            kubernetes.warm.insert(member, warm);
             continue;
         }
         kubernetes.claims.insert(member, parse_claim(owner, claim));
@@ -470,6 +480,7 @@ pub fn parse_pod(pod: &Pod) -> plan::Pod {
                 .cloned()
                 .unwrap_or_default(),
         ),
+        created_s: pod.metadata.creation_timestamp.as_ref().map_or(0, seconds),
         host: pod
             .spec
             .as_ref()
@@ -526,16 +537,6 @@ fn sizes(claim: &PersistentVolumeClaim) -> (u64, Option<u64>) {
     (size(requests).unwrap_or_default(), size(capacity))
 }
 
-fn parse_warm_claim(claim: &PersistentVolumeClaim) -> plan::WarmClaim {
-    let (requested_bytes, capacity_bytes) = sizes(claim);
-    plan::WarmClaim {
-        uid: Uid(claim.uid().unwrap_or_default()),
-        requested_bytes,
-        capacity_bytes,
-        terminating: claim.metadata.deletion_timestamp.is_some(),
-    }
-}
-
 fn parse_claim(cluster: &ImCluster, claim: &PersistentVolumeClaim) -> plan::Claim {
     let (requested_bytes, capacity_bytes) = sizes(claim);
     let annotations = claim.annotations();
@@ -550,6 +551,8 @@ fn parse_claim(cluster: &ImCluster, claim: &PersistentVolumeClaim) -> plan::Clai
             .and_then(|id| id.parse().ok())
             .map(NodeId),
         warm: annotations.contains_key(WARM_ANNOTATION),
+        revision: annotations.get(REVISION_ANNOTATION).cloned().map(Revision),
+        has_been_ready: annotations.contains_key(BEEN_READY_ANNOTATION),
         is_superseded: has_other_class(cluster, claim, Volume::Data)
             || annotations.get(NODE_POOL_ANNOTATION) != cluster.spec.topology.node_pool.as_ref(),
         host: annotations.get(SELECTED_NODE).cloned().map(HostName),

@@ -30,7 +30,7 @@ use std::time::{Duration, Instant};
 use carillon_crds::cluster::DeletionPolicy;
 use carillon_crds::{ImCluster, ImClusterStatus};
 use carillon_operator_plan::{
-    DesiredState, MemberName, Members, ObservedState, Plan, Preflight, Step, plan,
+    DesiredState, MemberName, Members, ObservedState, Plan, Preflight, Step, evictable, plan,
 };
 use futures_util::future::join;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -58,9 +58,10 @@ use crate::placement;
 use crate::problems::Diagnosis;
 use crate::queue::{Key, key};
 use crate::resolve::{self, NodeImages, Target};
+use crate::revisions;
 use crate::scaling::{self, Damping};
 use crate::secrets::{self, SecretsError};
-use crate::specs::{self, StoredCluster};
+use crate::specs::StoredCluster;
 use crate::status::{self, Facts, Failure};
 
 /// Interval between reconciliations without and with open work.
@@ -428,6 +429,11 @@ impl<C: Connect> Reconciler<C> {
 
         let unsupported_upgrade = inputs.target.unsupported_upgrade.clone();
         let mut desired = resolve::desired(context, inputs.files, unsupported_upgrade);
+        desired.revisions = revisions::read(
+            context,
+            kubernetes,
+            cluster_version(cluster, inputs.observation),
+        );
         let damping = scaling::damp(cluster, observed, &mut desired);
         let update_pending =
             self.hold_back_operator_changes(context, (observed, kubernetes), &mut desired);
@@ -546,7 +552,7 @@ impl<C: Connect> Reconciler<C> {
             diagnosis: observation.diagnosis.as_ref(),
             console_url: console::url(context),
             valid_spec: json!(cluster.spec).to_string(),
-            good_spec: specs::next_good(context, desired, observed, kubernetes),
+            rollout: revisions::record(context, (desired, observed), kubernetes),
             failure: invalid.or(outcome.failure),
         };
 
@@ -592,6 +598,7 @@ impl<C: Connect> Reconciler<C> {
             files_in_use: &observation.kubernetes.files,
             missing_kinds: &self.discovery.missing_kinds().await,
             ca: ca.as_deref(),
+            evictable: evictable(desired, &observation.observed),
         };
         let mut all = objects::all(context, &object_inputs);
         if desired.stops(&observation.observed) {
@@ -633,7 +640,7 @@ impl<C: Connect> Reconciler<C> {
         // its successor is scheduled.
         self.label_leaving_pods(context, desired, observation)
             .await?;
-        let executed = self.execute(context.cluster, desired, &planned, observation, cache);
+        let executed = self.execute(inputs, desired, &planned, cache);
         let executed = executed.await;
 
         // The preflight Pods are updated even after a failed step.
@@ -642,17 +649,9 @@ impl<C: Connect> Reconciler<C> {
         executed.and(result).and(preflight.await)
     }
 
-    /// The release to roll out. While the cluster does not answer, its version comes from the status.
+    /// The release to roll out.
     fn target(&self, cluster: &ImCluster, observation: &Observation<C::Admin>) -> Target {
-        let known = cluster
-            .status
-            .as_ref()
-            .and_then(|status| status.cluster_version);
-        let version = observation
-            .report
-            .as_ref()
-            .map(|report| report.cluster_version)
-            .or(known);
+        let version = cluster_version(cluster, observation);
         resolve::target(
             cluster,
             &self.images,
@@ -732,7 +731,7 @@ impl<C: Connect> Reconciler<C> {
         }
     }
 
-    /// Writes the status, and warns once about a placement that the cluster rejects.
+    /// Writes the status, and warns once about a failed rollout, and a placement that the cluster rejects.
     async fn write_status(
         &self,
         cluster: &ImCluster,
@@ -741,6 +740,11 @@ impl<C: Connect> Reconciler<C> {
         let before = cluster.status.clone().unwrap_or_default();
         let status = status::status(facts, &before);
         self.patch_status(cluster, &before, &status).await?;
+
+        let failure = |status: &ImClusterStatus| status.rollout.as_ref()?.message.clone();
+        if let Some(note) = failure(&status).filter(|_| failure(&before).is_none()) {
+            self.events.warning(cluster, "RolloutFailed", &note).await;
+        }
         let mistake = status::placement_mistake(&status);
         if let Some(note) = mistake.filter(|_| mistake != status::placement_mistake(&before)) {
             self.events
@@ -766,15 +770,36 @@ impl<C: Connect> Reconciler<C> {
         let body = json!({
             "apiVersion": ImCluster::api_version(&()),
             "kind": ImCluster::kind(&()),
-            "metadata": {"name": cluster.name_any(), "uid": cluster.uid()},
+            // A status that continues an outdated one could undo a verdict.
+            "metadata": {
+                "name": cluster.name_any(),
+                "uid": cluster.uid(),
+                "resourceVersion": cluster.resource_version(),
+            },
             "status": status,
         });
-        let params = PatchParams::apply(FIELD_MANAGER).force();
-        clusters
-            .patch_status(&cluster.name_any(), &params, &Patch::Apply(&body))
-            .await?;
-        Ok(())
+        let (name, params) = (
+            cluster.name_any(),
+            PatchParams::apply(FIELD_MANAGER).force(),
+        );
+        match clusters
+            .patch_status(&name, &params, &Patch::Apply(&body))
+            .await
+        {
+            // The watch reports the newer version, and so starts the next reconciliation.
+            Err(kube::Error::Api(conflict)) if conflict.code == 409 => Ok(()),
+            result => Ok(result.map(drop)?),
+        }
     }
+}
+
+/// The cluster version. While the cluster does not answer, it comes from the status.
+fn cluster_version<A>(cluster: &ImCluster, observation: &Observation<A>) -> Option<u32> {
+    let reported = observation
+        .report
+        .as_ref()
+        .map(|report| report.cluster_version);
+    reported.or_else(|| cluster.status.as_ref()?.cluster_version)
 }
 
 /// Returns the time until the next reconciliation. `is_rejected` says that the cluster has rejected the

@@ -14,7 +14,7 @@ use carillon_crds::duration::Duration;
 use carillon_crds::{ImCluster, ImClusterSpec, quantity};
 use carillon_operator_plan::{
     CanaryClients, DesiredState, MemberName, Placement, Places, Preflight, Replacement, Revision,
-    Role, Rule, ShardSettings, Size, Subject, UpdateStrategy, versions,
+    Revisions, Role, Rule, ShardSettings, Size, Subject, UpdateStrategy, versions,
 };
 use carillon_proto::twin;
 
@@ -175,8 +175,8 @@ fn placement(context: &Context<'_>) -> Placement {
     }
 }
 
-/// Returns the desired state as the spec gives it. `tolerated`, `places` and `preflight` do not come from
-/// the spec. They get neutral values here, and the reconciler sets them.
+/// Returns the desired state as the spec gives it. `tolerated`, `revisions`, `places` and `preflight` do not
+/// come from the spec. They get neutral values here, and the reconciler sets them.
 ///
 /// A *revision* identifies what a Pod runs. `tolerated` has those that an earlier operator built
 /// for the same spec, and `rolled_out` the last ones that all members ran. `places` counts the
@@ -211,6 +211,7 @@ pub fn desired(
         revision: pod::revision(context, files),
         tolerated: BTreeSet::new(),
         rolled_out: rolled_out.cloned().map(Revision).collect(),
+        revisions: Revisions::default(),
         volume: size(&storage.size, &storage.auto_grow),
         warm: warm.map(|warm| size(&warm.size, &warm.auto_grow)),
         candidates: candidates
@@ -220,6 +221,8 @@ pub fn desired(
         update_strategy: UpdateStrategy {
             paused: spec.update_strategy.paused,
             min_ready_s: whole_seconds(spec.update_strategy.min_ready_duration),
+            progress_deadline_s: whole_seconds(spec.update_strategy.progress_deadline),
+            unavailable_max: spec.update_strategy.max_unavailable,
             soak_s: spec
                 .update_strategy
                 .canary

@@ -35,7 +35,9 @@ fn bytes_max(key: &[u8]) -> usize {
         // The operator reads Secrets one at a time, and Kubernetes limits them to 1 MiB. Base64
         // adds a third.
         b"\"data\"" => 2 << 20,
-        b"\"annotations\"" | b"\"status\"" => 512 << 10,
+        b"\"annotations\"" => 512 << 10,
+        // It has up to five specs as text.
+        b"\"status\"" => 768 << 10,
         b"\"spec\"" => 256 << 10,
         _ => 32 << 10,
     }

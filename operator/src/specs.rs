@@ -1,25 +1,20 @@
 //! Decides which spec the operator uses (decision 0022). Pure.
 //!
 //! A mistake in a spec must not stop the repair of a running cluster. The *preflight* checks that
-//! Pods of a spec can start, and tries its new object stores. A *restore in place* replaces all
-//! data with a backup; `observed.replacing` is set while it runs.
-//! A *hibernated* cluster keeps its volumes, and has no Pods.
+//! Pods of a spec can start, and tries its new object stores.
 //!
-//! The status has two earlier specs, so that they outlive the operator and all Pods:
-//! * The *last valid* spec replaces an invalid one.
-//! * The *last good* spec is one that a ready member has run. New Pods get it until the preflight of
-//!   a newer one has passed.
+//! The status has earlier specs, so that they outlive the operator and all Pods. The *last valid* spec
+//! replaces an invalid one. The module `revisions` has those that members run.
 
 use carillon_crds::limits::{SPEC_BYTES_MAX, SPEC_VALUES_MAX};
 use carillon_crds::validate::validate;
 use carillon_crds::{ImCluster, ImClusterSpec, ImClusterStatus};
-use carillon_operator_plan::{DesiredState, ObservedState, Preflight};
 use kube::api::ObjectMeta;
 use kube::{Resource, ResourceExt};
 use serde::{Deserialize, Deserializer};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use crate::build::{Context, stores};
+use crate::build::stores;
 use crate::observe::Kubernetes;
 
 /// On an ImCluster: the preflight tries no store. A Pod without sidecars may be unable to reach one.
@@ -52,7 +47,7 @@ fn small_json<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Strin
     Ok(text.filter(|text| text.len() <= SPEC_BYTES_MAX))
 }
 
-fn parse(text: &str) -> Option<ImClusterSpec> {
+pub fn parse(text: &str) -> Option<ImClusterSpec> {
     serde_json::from_str(text).ok()
 }
 
@@ -128,70 +123,4 @@ pub fn unchecked_stores(cluster: &ImCluster, kubernetes: &Kubernetes) -> Option<
     let good = status.and_then(|status| parse(status.last_good_spec.as_ref()?));
     let used: Vec<ImClusterSpec> = of_pods(kubernetes).chain(good).collect();
     stores::only_new(&cluster.spec, &used)
-}
-
-/// Returns the last good spec as JSON. A cluster that is being restored has none: the Pods of an
-/// earlier spec could create an empty cluster.
-fn last_good_text<'a>(cluster: &'a ImCluster, observed: &ObservedState) -> Option<&'a str> {
-    let exists = observed.existing_cluster_id.is_some() && observed.replacing.is_none();
-    let text = cluster.status.as_ref()?.last_good_spec.as_deref();
-    text.filter(|_| exists)
-}
-
-/// Returns the last good spec, and its image.
-pub fn last_good(cluster: &ImCluster, observed: &ObservedState) -> Option<(ImClusterSpec, String)> {
-    let spec = parse(last_good_text(cluster, observed)?)?;
-    let image = spec.image.clone()?;
-    Some((spec, image))
-}
-
-/// Returns the spec that most members run and are ready with, if there is one.
-fn of_majority(observed: &ObservedState, kubernetes: &Kubernetes) -> Option<String> {
-    let (_, (spec, image)) = kubernetes.specs.iter().find(|(revision, _)| {
-        let pods = observed.pods.values();
-        let ready = pods.filter(|pod| pod.revision == **revision && pod.ready_since_s.is_some());
-        // Each member has one claim, also while it has no Pod.
-        2 * ready.count() > observed.claims.len()
-    })?;
-    let spec = ImClusterSpec {
-        image: Some(image.clone()),
-        ..parse(spec)?
-    };
-    Some(json!(spec).to_string())
-}
-
-/// Returns the last good spec for the status.
-pub fn next_good(
-    context: &Context<'_>,
-    desired: &DesiredState,
-    observed: &ObservedState,
-    kubernetes: &Kubernetes,
-) -> Option<String> {
-    // A withdrawn restore needs it again. Otherwise the old cluster would wait for its stores' check.
-    if observed.replacing.is_some() {
-        return context.cluster.status.as_ref()?.last_good_spec.clone();
-    }
-    // All members wake with this spec. One that only a canary has run must not skip its rollout.
-    if desired.hibernated {
-        let last = last_good_text(context.cluster, observed).map(str::to_owned);
-        return last.map(|last| of_majority(observed, kubernetes).unwrap_or(last));
-    }
-    let mut pods = observed.pods.values();
-    let runs = pods.any(|pod| {
-        // A revision is a hash of a Pod's settings. A tolerated one stands for the same spec, but
-        // an earlier operator has built its Pod.
-        let matches = pod.revision == desired.revision || desired.tolerated.contains(&pod.revision);
-        matches && pod.ready_since_s.is_some()
-    });
-    // The spec is not proven yet. Before a restore, it describes a cluster that has not started.
-    if !runs || observed.awaits_restore || desired.preflight != Preflight::Passed {
-        return last_good_text(context.cluster, observed).map(str::to_owned);
-    }
-    let spec = ImClusterSpec {
-        // Store what really runs: an upgrade may be blocked, and the default image may change.
-        version: context.version.clone(),
-        image: Some(context.image.clone()),
-        ..context.cluster.spec.clone()
-    };
-    Some(json!(spec).to_string())
 }

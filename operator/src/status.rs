@@ -28,7 +28,7 @@ use carillon_crds::cluster::{
 use carillon_crds::quantity;
 use carillon_operator_plan::{
     Blocker, BlockerKind, DesiredState, Member, MemberDisposition, Members, NodeState,
-    ObservedState, OperationKind, Plan, rolled_out, was_standby,
+    ObservedState, OperationKind, Plan, was_standby,
 };
 use carillon_proto::twin;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -42,6 +42,7 @@ use crate::conditions::{ConditionState, condition_state, with_times};
 use crate::observe::Kubernetes;
 use crate::problems::{self, Diagnosis};
 use crate::resolve::Target;
+use crate::revisions::RolloutRecord;
 
 /// The reasons of `Ready` that end only when a user acts. They set the condition `Stalled`.
 /// Each is the reason of a [`Failure`], or the name of a [`BlockerKind`]. The compiler does not
@@ -83,9 +84,9 @@ pub struct Facts<'a> {
     pub deletion_policy: Option<DeletionPolicy>,
     pub diagnosis: Option<&'a Diagnosis>,
     pub console_url: Option<String>,
-    /// The last valid and the last good spec, as JSON.
+    /// The last valid spec, as JSON.
     pub valid_spec: String,
-    pub good_spec: Option<String>,
+    pub rollout: RolloutRecord,
     pub failure: Option<Failure>,
 }
 
@@ -165,11 +166,9 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
             .or_else(|| before.certificates.clone()),
         deletion_policy: facts.deletion_policy.or(before.deletion_policy),
         last_valid_spec: Some(facts.valid_spec.clone()),
-        last_good_spec: facts.good_spec.clone(),
-        rolled_out_revisions: rolled_out(facts.desired, facts.observed)
-            .into_iter()
-            .map(|revision| revision.0)
-            .collect(),
+        rollout: Some(facts.rollout.rollout.clone()),
+        last_good_spec: facts.rollout.last_good_spec.clone(),
+        rolled_out_revisions: facts.rollout.rolled_out_revisions.clone(),
         conditions: conditions(facts, &members, &problems, &before.conditions),
         problems,
         problems_time,
@@ -273,6 +272,7 @@ fn member_status(facts: &Facts<'_>, member: &Member<'_>) -> MemberStatus {
         version: known
             .map(|(version, _)| version.clone())
             .filter(|version| !version.is_empty()),
+        revision: member.revision().map(|revision| revision.0.clone()),
         updated: member.pod.is_some() && !member.outdated(facts.desired),
         volume: capacity.map(quantity::text),
         restarts: member.pod.map_or(0, |pod| pod.restarts),
@@ -651,6 +651,7 @@ mod tests {
             node_id,
             zone: node_id.map(|id| format!("zone-{id}")),
             version: node_id.map(|_| "0.3.0".to_owned()),
+            revision: None,
             updated: true,
             volume: None,
             restarts: 0,

@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::schema::{DURATION_OR_NEVER_PATTERN, DURATION_PATTERN};
 use crate::duration::{Duration, InvalidDuration, cel_at_least, cel_at_most};
-use crate::limits::{FINALIZE_AFTER_MAX, REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN};
+use crate::limits::{
+    FINALIZE_AFTER_MAX, PROGRESS_DEADLINE_MIN, REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN,
+};
 use crate::quantity::SIZE_PATTERN;
 use crate::schedule::SCHEDULE_PATTERN;
 
@@ -35,7 +37,6 @@ fn no_reserved_key(field: &str) -> String {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[x_kube(
     validation = Rule::new("!has(self.autoGrow) || quantity(self.autoGrow.maxSize).compareTo(quantity(self.size)) >= 0").message("spec.storage.autoGrow.maxSize must be at least spec.storage.size"),
-    validation = Rule::new("!has(oldSelf.warm) || has(self.warm)").message("spec.storage.warm cannot be removed: these volumes have part of the data"),
     validation = Rule::new(format!("{} && {}", no_reserved_key("labels"), no_reserved_key("annotations"))).message("spec.storage.labels and spec.storage.annotations must not begin with carillon.dev/, app.kubernetes.io/, pv.kubernetes.io/ or volume.kubernetes.io/: the operator or Kubernetes sets these")
 )]
 #[serde(rename_all = "camelCase")]
@@ -55,7 +56,8 @@ pub struct Storage {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_grow: Option<AutoGrow>,
     /// A second, larger and cheaper volume for each node. Rarely read data moves there
-    /// automatically once the first volume is half full. You can add it later, but not remove it.
+    /// automatically once the first volume is half full. You can add it later. You can remove it only
+    /// while no member has such a volume, such as after a mistake in its storage class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warm: Option<WarmStorage>,
     /// Additional labels of all volume claims, those of the second volumes included. A change also
@@ -100,7 +102,7 @@ pub struct AutoGrow {
     pub max_size: String,
 }
 
-/// How changes reach the nodes. The operator drains one node at a time, recreates its Pod, waits
+/// How changes reach the nodes. The operator drains a node, recreates its Pod, waits
 /// until it has caught up, and returns it to service.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
@@ -113,8 +115,21 @@ pub struct UpdateStrategy {
     #[serde(default = "min_ready_duration_default")]
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
     pub min_ready_duration: Duration,
-    /// Changes one node first and observes it. If unset, the rollout does not pause after the first
-    /// node. A rollback never does.
+    /// Maximum number of nodes that restart or are evicted together. They must be in one zone and
+    /// share no shard, and the other nodes must be able to hold their clients. The first node of a
+    /// rollout always restarts alone.
+    #[serde(default = "max_unavailable_default")]
+    #[schemars(range(min = 1, max = 100))]
+    pub max_unavailable: u32,
+    /// How long the new Pod of a node may take to get ready. After that the rollout has failed, and the
+    /// node returns to the stable revision if that can read its data. Keep it below
+    /// spec.failureReplacement.after, so that the cluster does not rebuild the node's replicas meanwhile.
+    #[serde(default = "progress_deadline_default")]
+    #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
+    #[x_kube(validation = Rule::new(cel_at_least(PROGRESS_DEADLINE_MIN)).message("spec.updateStrategy.progressDeadline must be at least 10s"))]
+    pub progress_deadline: Duration,
+    /// Changes one node first and observes it. If unset, the rollout waits only minReadyDuration after
+    /// the first node. So does a rollback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<Canary>,
     /// When the nodes may restart for a change that comes from an upgrade of the operator. If
@@ -164,6 +179,14 @@ pub struct MaintenanceWindow {
     pub duration: Duration,
 }
 
+fn max_unavailable_default() -> u32 {
+    1
+}
+
+fn progress_deadline_default() -> Duration {
+    Duration::from_secs(300)
+}
+
 fn min_ready_duration_default() -> Duration {
     Duration::from_secs(10)
 }
@@ -173,6 +196,8 @@ impl Default for UpdateStrategy {
         UpdateStrategy {
             paused: false,
             min_ready_duration: min_ready_duration_default(),
+            max_unavailable: max_unavailable_default(),
+            progress_deadline: progress_deadline_default(),
             canary: None,
             maintenance_window: None,
             finalize_after: finalize_after_default(),

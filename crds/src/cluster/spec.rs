@@ -63,6 +63,7 @@ use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
     validation = Rule::new(ROLE_CHANGE_RULE).message("spec.role cannot be changed while the cluster is being created from spec.restore; wait for status.clusterId, or delete it and create it again"),
     validation = Rule::new(REPLICATION_FACTOR_CHANGE_RULE).message("spec.replicationFactor cannot be changed while the cluster is being created or restored; wait until it is Ready, or delete it and create it again"),
     validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)").message("spec.storage.size must not shrink below status.volumeSize: Kubernetes cannot shrink volumes"),
+    validation = Rule::new("has(self.spec.storage.warm) || !has(oldSelf.spec.storage.warm) || !has(oldSelf.status) || !has(oldSelf.status.warmVolumeSize)").message("spec.storage.warm cannot be removed: these volumes have part of the data"),
     validation = Rule::new("!has(self.spec.storage.warm) || !has(oldSelf.spec.storage.warm) || quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.spec.storage.warm.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.warmVolumeSize) && quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.status.warmVolumeSize)) >= 0)").message("spec.storage.warm.size must not shrink below status.warmVolumeSize: Kubernetes cannot shrink volumes")
 )]
 #[x_kube(

@@ -129,8 +129,10 @@ pub struct ImClusterStatus {
     /// The last valid spec, as JSON. The operator uses it while the spec is invalid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_valid_spec: Option<String>,
-    /// The last spec that a ready member has run, as JSON. New Pods get it until a newer spec has
-    /// passed the preflight.
+    /// The stable revision, the candidate and the verdict.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<RolloutStatus>,
+    /// The spec of the stable revision, as JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_good_spec: Option<String>,
     /// The last four revisions of Pods that all members have run, oldest first. A return to one of
@@ -156,6 +158,39 @@ pub enum RoleStatus {
     Demoted,
     Replaced,
     Resuming,
+}
+
+/// The state of the rollout. A revision is the hash of the settings of a Pod.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct RolloutStatus {
+    /// The last revision that all members have run. A member that cannot start returns to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stable_revision: Option<String>,
+    /// The revision of the spec, unless that is the stable one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub candidate_revision: Option<String>,
+    /// Hash of the candidate's storage classes. A change of them ends a failure, as a new revision does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub candidate_volumes: Option<String>,
+    /// Pending: only the canary gets the candidate. Passed: all members get it. Failed: no further
+    /// member gets it, until you change the spec or run 'kubectl carillon restart'.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<RolloutVerdict>,
+    /// Why the candidate has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+    /// The specs of the candidate and of other revisions that members have, as JSON, by revision.
+    /// That of the stable revision is in status.lastGoodSpec.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub revision_specs: BTreeMap<String, String>,
+}
+
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RolloutVerdict {
+    Pending,
+    Passed,
+    Failed,
 }
 
 /// Whether you can still roll back an upgrade, and until when.
@@ -335,6 +370,9 @@ pub struct MemberStatus {
     /// Release that the member runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+    /// Revision of the member. A Pod that is created again gets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<String>,
     /// Whether the Pod matches the spec.
     pub updated: bool,
     /// Size of the volume.

@@ -8,7 +8,7 @@
 //! `quorums` has only the shards whose leader answers and has shown a quorum. Only those count as
 //! available, so a shard can have a `leader_node_id` and still be unavailable.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_clock::now;
 use carillon_config::newest_version;
@@ -161,11 +161,17 @@ impl AdminService {
         }
 
         let quorums = quorums(&statuses);
+        let voters = meta_voters(&statuses);
         let shards = replicas_by_shard(&meta, statuses)
             .into_iter()
             .filter(|(shard, _)| wanted.is_none_or(|wanted| wanted == *shard))
             .map(|(shard_id, replicas)| {
-                shard_status(&meta, shard_id, replicas, quorums.get(&ShardId(shard_id)))
+                let mut shard =
+                    shard_status(&meta, shard_id, replicas, quorums.get(&ShardId(shard_id)));
+                if shard_id == META_SHARD.0 {
+                    shard.meta_voter_node_ids.extend(&voters);
+                }
+                shard
             });
         Ok(ListShardsResponse {
             shards: shards.collect(),
@@ -324,19 +330,25 @@ fn shard_status(
         available: quorum.is_some(),
         preferred_leader_node_id: descriptor.map_or(0, |shard| shard.preferred_leader.0),
         replicas,
+        meta_voter_node_ids: Vec::new(),
     }
+}
+
+/// The nodes that any node knows as voters of the meta group.
+fn meta_voters(statuses: &Statuses) -> BTreeSet<u64> {
+    let answers = statuses.values().flatten();
+    answers
+        .flat_map(|status| status.meta_voter_node_ids.iter().copied())
+        .collect()
 }
 
 /// The replicas of the meta group, each with an unknown role. The group has no descriptor: each node
 /// has a replica, whose id is the node's. That of a lost node counts only while it votes.
 fn meta_replicas(meta: &MetaState, statuses: &Statuses) -> Vec<ReplicaStatus> {
-    let votes = |node: NodeId| {
-        let mut answers = statuses.values().flatten();
-        answers.any(|status| status.meta_voter_node_ids.contains(&node.0))
-    };
+    let voters = meta_voters(statuses);
     meta.node_states
         .iter()
-        .filter(|(node, state)| **state != NodeState::Lost || votes(**node))
+        .filter(|(node, state)| **state != NodeState::Lost || voters.contains(&node.0))
         .map(|(node, _)| ReplicaStatus {
             node_id: node.0,
             replica_id: node.0,

@@ -12,7 +12,8 @@
 use crate::cluster_role;
 use crate::desired::DesiredState;
 use crate::members::{Member, MemberDisposition, Members};
-use crate::observed::{Claim, MemberName, NodeId, NodeState, ObservedState, Volume};
+use crate::observed::{Claim, MemberName, NodeId, NodeState, ObservedState, Revision, Volume};
+use crate::rollout::Rollout;
 use crate::steps::{BlockerKind, OperationKind, Plan, Start, Step};
 
 /// Deletes Pods that have ended, and Pods that are terminating on a Kubernetes node that no longer
@@ -111,6 +112,7 @@ pub fn bootstrap_members(
     members: &Members<'_>,
     plan: &mut Plan,
 ) {
+    let rollout = Rollout::of(desired, observed, members);
     for index in 0..desired.replication_factor {
         let name = MemberName::new(&desired.cluster, index);
         let start = Start::Bootstrap {
@@ -119,11 +121,7 @@ pub fn bootstrap_members(
         };
         match members.get(&name) {
             None if observed.warm.contains_key(&name) => wait_for_warm(&name, plan),
-            None => {
-                create_volumes(desired, &name, plan);
-                create_pod(&name, start, plan);
-            }
-            Some(member) => create_missing_parts(desired, member, start, plan),
+            member => create_missing_parts(desired, &rollout, (&name, member), start, plan),
         }
     }
 }
@@ -137,6 +135,7 @@ pub fn recreate_missing(
     members: &Members<'_>,
     plan: &mut Plan,
 ) {
+    let rollout = Rollout::of(desired, observed, members);
     for member in &members.all {
         // The replicas of a lost node are rebuilt elsewhere, and a finished drain has moved them.
         let has_replicas = member.node.is_some_and(|node| {
@@ -162,29 +161,58 @@ pub fn recreate_missing(
             }
             // `Start` matters only on an empty volume. The cluster exists, so even a bootstrap
             // member must then join it.
-            create_missing_parts(desired, member, Start::Join, plan);
+            let named = (&member.name, Some(member));
+            create_missing_parts(desired, &rollout, named, Start::Join, plan);
         }
     }
 }
 
-/// Creates the volumes and the Pod that a member lacks. It gets no Pod while one of its claims is
-/// being deleted.
-fn create_missing_parts(
+/// Creates the volumes and the Pod that a member lacks, or all of them for a new one. It gets no Pod
+/// while one of its claims is being deleted.
+fn create_missing_parts<'a>(
     desired: &DesiredState,
-    member: &Member<'_>,
+    rollout: &Rollout<'a>,
+    (name, member): (&MemberName, Option<&Member<'a>>),
     start: Start,
     plan: &mut Plan,
 ) {
-    match (member.claim, member.warm) {
-        (None, Some(_)) => return wait_for_warm(&member.name, plan),
-        (None, None) => create_volumes(desired, &member.name, plan),
-        (Some(_), None) => create_warm(desired, &member.name, plan),
-        (Some(_), Some(_)) => {}
+    let claim = member.and_then(|member| member.claim);
+    let warm = member.and_then(|member| member.warm);
+    if claim.is_none() && warm.is_some() {
+        return wait_for_warm(name, plan);
     }
-    let ending = member.claim.is_some_and(|claim| claim.terminating)
-        || member.warm.is_some_and(|warm| warm.terminating);
-    if member.pod.is_none() && !ending {
-        create_pod(&member.name, start, plan);
+    let revision = rollout.revision_of_new_pod(member);
+    let create = |volume, bytes, revision: &Revision| Step::CreateVolume {
+        member: name.clone(),
+        volume,
+        bytes,
+        revision: revision.clone(),
+    };
+
+    // The data volume comes first. A second volume without one would count as a remainder of an older member.
+    if claim.is_none() {
+        plan.step(create(Volume::Data, desired.volume.bytes, revision));
+    }
+    // A member gets its second volume before the restart that mounts it. A quota then stops no member.
+    if let Some(size) = desired.warm.filter(|_| warm.is_none()) {
+        if rollout.may_spread() {
+            plan.step(create(Volume::Warm, size.bytes, &desired.revision));
+        } else if desired.has_warm(revision) {
+            plan.step(create(Volume::Warm, size.bytes, revision));
+        }
+    }
+
+    let is_ending = claim.is_some_and(|claim| claim.terminating)
+        || warm.is_some_and(|warm| warm.terminating || warm.is_superseded);
+    if member.is_none_or(|member| member.pod.is_none()) && !is_ending {
+        let is_own = member.and_then(Member::revision) == Some(revision);
+        let is_candidate = rollout.verdict.is_some() && *revision == desired.revision;
+        plan.step(Step::CreatePod {
+            member: name.clone(),
+            start,
+            revision: revision.clone(),
+            spreads: is_candidate && !is_own && desired.stable().is_some(),
+        });
     }
 }
 
@@ -243,31 +271,10 @@ pub fn add_members(
     // `spec.scaleIn.candidates` leave first. A successor with such a name would leave instead of the member
     // that it replaces.
     let free = free.filter(|name| !moves || !desired.candidates.contains(name));
+    let rollout = Rollout::of(desired, observed, members);
     for name in free.take(missing.saturating_sub(waiting).min(room)) {
         plan.operation(kind, Some(&name), "starting a new member", None);
-        create_volumes(desired, &name, plan);
-        create_pod(&name, Start::Join, plan);
-    }
-}
-
-/// Creates the data volume first. A second volume without a data volume would count as a remainder
-/// of an older member.
-fn create_volumes(desired: &DesiredState, member: &MemberName, plan: &mut Plan) {
-    plan.step(Step::CreateVolume {
-        member: member.clone(),
-        volume: Volume::Data,
-        bytes: desired.volume.bytes,
-    });
-    create_warm(desired, member, plan);
-}
-
-fn create_warm(desired: &DesiredState, member: &MemberName, plan: &mut Plan) {
-    if let Some(warm) = desired.warm {
-        plan.step(Step::CreateVolume {
-            member: member.clone(),
-            volume: Volume::Warm,
-            bytes: warm.bytes,
-        });
+        create_missing_parts(desired, &rollout, (&name, None), Start::Join, plan);
     }
 }
 
@@ -275,11 +282,4 @@ fn create_warm(desired: &DesiredState, member: &MemberName, plan: &mut Plan) {
 fn wait_for_warm(member: &MemberName, plan: &mut Plan) {
     let reason = "the second volume of an older member with this name is being deleted";
     plan.blocker(BlockerKind::Terminating, Some(member), reason);
-}
-
-fn create_pod(member: &MemberName, start: Start, plan: &mut Plan) {
-    plan.step(Step::CreatePod {
-        member: member.clone(),
-        start,
-    });
 }

@@ -12,37 +12,14 @@
 //! A *member* is a Pod with its volumes, and a *revision* is the hash of the spec that a Pod runs.
 //! A member is *outdated* if that is not the desired one, and *changed* otherwise.
 
-use crate::desired::DesiredState;
+use crate::desired::{DesiredState, Verdict};
 use crate::members::{Member, Members};
-use crate::observed::{Canary, CanaryClients, ClusterObservation, ObservedState, Revision};
-use crate::rolling_update::{fails_its_clients, soaking};
-use crate::steps::{BlockerKind, Plan, Step};
+use crate::observed::{Canary, CanaryClients, ClusterObservation, ObservedState};
+use crate::rollout::Rollout;
+use crate::steps::{Plan, Step};
 
 /// How long clients stay away from a failed member, in seconds. The operator then renews this.
 const FAILED_DURATION_S: u32 = 86_400;
-/// Number of revisions that the status keeps for rollbacks.
-const ROLLED_OUT_MAX: usize = 4;
-
-/// Returns the last revisions that all members have run, oldest first, for the status. A return to
-/// one of them is a rollback. A complete rollback drops the later ones, so they get a canary again.
-pub fn rolled_out(desired: &DesiredState, observed: &ObservedState) -> Vec<Revision> {
-    let mut all = desired.rolled_out.clone();
-    let (pods, mut names) = (&observed.pods, observed.claims.keys());
-    let Some(ready) = pods.values().find(|pod| pod.ready_since_s.is_some()) else {
-        return all;
-    };
-    // Each claim must have a Pod. Otherwise a canary that a hibernation stops last would be the
-    // only Pod, and its revision would look rolled out.
-    let is_complete = names.all(|name| pods.contains_key(name))
-        && pods.values().all(|pod| pod.revision == ready.revision);
-    if is_complete {
-        match all.iter().position(|known| *known == ready.revision) {
-            Some(index) => all.truncate(index + 1),
-            None => all.push(ready.revision.clone()),
-        }
-    }
-    all.split_off(all.len().saturating_sub(ROLLED_OUT_MAX))
-}
 
 /// Sets or clears the canary. This runs before the member returns to service, so that no other client
 /// reaches it first.
@@ -50,7 +27,7 @@ pub fn plan(
     desired: &DesiredState,
     observed: &ObservedState,
     cluster: &ClusterObservation,
-    members: &Members<'_>,
+    (members, rollout): (&Members<'_>, &Rollout<'_>),
     plan: &mut Plan,
 ) {
     // A canary is *managed* if the operator has set it.
@@ -62,7 +39,7 @@ pub fn plan(
         canary.clients.is_empty()
             && outdated.any(|member| member.node.is_some_and(|node| node.id == canary.node))
     };
-    match (canary_step(desired, observed, members), managed) {
+    match (canary_step(desired, observed, (members, rollout)), managed) {
         // The cluster has this canary already. The duration is not compared, because it shrinks.
         (Some(Step::SetCanary { node, clients, .. }), Some(canary))
             if canary.node == node && canary.clients == clients => {}
@@ -72,54 +49,47 @@ pub fn plan(
     }
 }
 
-/// Whether too many of its clients' requests fail, or its container has restarted.
-fn has_failed(member: &Member<'_>) -> bool {
-    member.node.is_some_and(fails_its_clients) || member.pod.is_some_and(|pod| pod.restarts > 0)
-}
-
 /// The step that sets the canary, if one soaks or has failed.
 fn canary_step(
     desired: &DesiredState,
     observed: &ObservedState,
-    members: &Members<'_>,
+    (members, rollout): (&Members<'_>, &Rollout<'_>),
 ) -> Option<Step> {
     let clients = desired.update_strategy.canary_clients.as_ref()?;
 
     // `soak_s` is `None` during a rollback.
     let soak_s = desired.soak_s()?;
 
-    // A member is *staying* unless it is being removed.
-    let running = members.staying().filter(|member| member.pod.is_some());
-    let (outdated, changed): (Vec<&Member<'_>>, Vec<&Member<'_>>) =
-        running.partition(|member| member.outdated(desired));
     // Once most members have the spec, none of them is a canary.
-    let is_first = changed.len() <= outdated.len();
-    let (blocker, _) = soaking(desired, observed, members).filter(|_| is_first)?;
-
-    // After a restart, a failed Pod is not ready for long enough, so `soaking` reports a soak
-    // instead of the failure. A single changed member is therefore checked with any blocker.
-    if (blocker == BlockerKind::CanaryFailed || changed.len() == 1)
-        && let Some(member) = changed.iter().find(|member| has_failed(member))
-    {
-        return Some(Step::SetCanary {
-            node: member.node?.id,
-            member: member.name.clone(),
-            clients: CanaryClients::default(),
-            duration_s: FAILED_DURATION_S,
-        });
+    let changed: Vec<&Member<'_>> = rollout.changed().collect();
+    if 2 * changed.len() > members.staying().count() {
+        return None;
     }
 
-    // The canary is the changed member that has been ready longest. It gets the rest of its soak.
-    let ready = changed
-        .into_iter()
-        .filter_map(|member| Some((member.pod?.ready_since_s?, member)));
-    let (ready_since_s, member) = ready.min_by_key(|(since_s, _)| *since_s)?;
-    let node = member.node.filter(|node| node.up)?;
-    let left_s = (ready_since_s + soak_s).saturating_sub(observed.now_s);
-    (left_s > 0 && member.pod?.restarts == 0).then(|| Step::SetCanary {
-        node: node.id,
+    let (member, clients, duration_s) = match rollout.verdict.as_ref()? {
+        Verdict::Passed => return None,
+        Verdict::Failed(_) => {
+            // A new Pod of the only changed member no longer shows the failure.
+            let shows_it = |member: &&&Member<'_>| rollout.failure(member).is_some();
+            let only = changed.first().filter(|_| changed.len() == 1);
+            let failed = changed.iter().find(shows_it).or(only)?;
+            (failed, CanaryClients::default(), FAILED_DURATION_S)
+        }
+        // The canary is the changed member that has been ready longest. It gets the rest of its soak.
+        Verdict::Pending => {
+            let running = changed
+                .iter()
+                .filter(|one| one.up() && !one.outdated(desired));
+            let canary = running.max_by_key(|member| member.ready_s(observed))?;
+            let left_s = soak_s.checked_sub(canary.ready_s(observed)?)?;
+            let left_s = u32::try_from(left_s).unwrap_or(u32::MAX);
+            (canary, clients.clone(), left_s)
+        }
+    };
+    (duration_s > 0).then_some(Step::SetCanary {
+        node: member.node?.id,
         member: member.name.clone(),
-        clients: clients.clone(),
-        duration_s: u32::try_from(left_s).unwrap_or(u32::MAX),
+        clients,
+        duration_s,
     })
 }

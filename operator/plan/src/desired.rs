@@ -31,6 +31,7 @@ pub struct DesiredState {
     /// The last revisions that all members have run: the stored result of
     /// [`rolled_out`](crate::rolled_out). A return to one of them is a rollback.
     pub rolled_out: Vec<Revision>,
+    pub revisions: Revisions,
     /// Size of the data volume of each member.
     pub volume: Size,
     /// Size of the second volume of each member, if there is one.
@@ -55,6 +56,46 @@ pub struct DesiredState {
     /// Why the requested version is not rolled out. `revision` then belongs to the running version.
     pub unsupported_upgrade: Option<String>,
     pub preflight: Preflight,
+}
+
+/// What the operator knows about the revisions of a rollout.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Revisions {
+    /// The stored result of [`candidate`](crate::candidate). It may be about an earlier spec.
+    pub candidate: Option<Candidate>,
+    /// Hash of the storage classes of the spec. They are no part of a revision, but can make it fail.
+    pub volumes: String,
+    /// The other revisions whose spec is known, so that the operator can create their Pods.
+    pub earlier: BTreeMap<Revision, EarlierRevision>,
+    /// Why no member can go from a later revision back to the stable one, human-readable.
+    pub stable_obstacle: Option<String>,
+}
+
+/// A revision that not all members have run yet.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Candidate {
+    pub revision: Revision,
+    /// [`Revisions::volumes`] of its spec.
+    pub volumes: String,
+    pub verdict: Verdict,
+}
+
+/// How a candidate has done on the members that have it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    /// Only the canary may get it.
+    Pending,
+    /// The canary has soaked, so all members may get it.
+    Passed,
+    /// No further member gets it. With the reason.
+    Failed(String),
+}
+
+/// What the plan needs from the spec of an earlier revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EarlierRevision {
+    /// Its Pods mount a second volume.
+    pub has_warm: bool,
 }
 
 /// The role that the spec asks for.
@@ -123,10 +164,42 @@ impl DesiredState {
         self.replication_factor.max(current)
     }
 
+    /// Whether Pods of this revision have the spec.
+    pub fn matches(&self, revision: &Revision) -> bool {
+        *revision == self.revision || self.tolerated.contains(revision)
+    }
+
+    /// The last revision that all members have run, as the status has it.
+    pub fn stable(&self) -> Option<&Revision> {
+        self.rolled_out.last()
+    }
+
+    /// The verdict that the status has for this spec.
+    pub(crate) fn stored_verdict(&self) -> &Verdict {
+        let is_ours = |stored: &&Candidate| {
+            self.matches(&stored.revision) && stored.volumes == self.revisions.volumes
+        };
+        let stored = self.revisions.candidate.as_ref().filter(is_ours);
+        stored.map_or(&Verdict::Pending, |stored| &stored.verdict)
+    }
+
+    /// Whether the operator can create a Pod of this revision.
+    pub(crate) fn can_build(&self, revision: &Revision) -> bool {
+        self.matches(revision) || self.revisions.earlier.contains_key(revision)
+    }
+
+    /// Whether Pods of this revision are known to mount a second volume.
+    pub(crate) fn has_warm(&self, revision: &Revision) -> bool {
+        if self.matches(revision) {
+            return self.warm.is_some();
+        }
+        let earlier = self.revisions.earlier.get(revision);
+        earlier.is_some_and(|earlier| earlier.has_warm)
+    }
+
     /// How long the first changed member soaks. A rollback has no canary.
     pub(crate) fn soak_s(&self) -> Option<u64> {
-        let matches = |known: &Revision| *known == self.revision || self.tolerated.contains(known);
-        let is_rollback = self.rolled_out.iter().any(matches);
+        let is_rollback = self.rolled_out.iter().any(|known| self.matches(known));
         self.update_strategy.soak_s.filter(|_| !is_rollback)
     }
 
@@ -153,6 +226,10 @@ pub struct UpdateStrategy {
     pub paused: bool,
     /// How long a restarted member must be ready before the next one restarts.
     pub min_ready_s: u64,
+    /// How long a new Pod may take to get ready before its revision counts as failed.
+    pub progress_deadline_s: u64,
+    /// Maximum number of members that are unavailable together.
+    pub unavailable_max: u32,
     /// How long the first changed member must be ready before the second one is changed.
     pub soak_s: Option<u64>,
     /// The clients that connect to that member meanwhile. `None`: any clients.

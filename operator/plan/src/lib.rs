@@ -2,7 +2,7 @@
 //! cluster: [`plan()`].
 //!
 //! A plan uses no memory of earlier plans. All persistent state is in the cluster: node states,
-//! annotations of volume claims, and revisions of Pods. So an operator may stop at any time, and
+//! annotations of volume claims, revisions of Pods, and the status. So an operator may stop at any time, and
 //! another one continues.
 //!
 //! A *member* is a Pod with its volumes. Its *node* is the Carillon process in that Pod. A *step* is one
@@ -12,8 +12,9 @@
 //! its claim. A *restore in place* starts the members on new volumes; the other set is *inactive*.
 //!
 //! Invariants:
-//! * A plan makes at most one member unavailable, and none while another member with replicas is
-//!   unavailable (module `rolling_update`). Only a hibernation stops all (module `hibernation`).
+//! * A plan makes a member unavailable only while the other replicas of its shards are available
+//!   (module `disruptions`). Only a hibernation stops all (module `hibernation`).
+//! * A failed or paused revision reaches no further member (module `rollout`).
 //! * A volume is deleted only after it was released. It is released only when the cluster has no
 //!   data on it (module `leaving`). Only a confirmed restore deletes data, once the restored
 //!   cluster serves (module `restore`).
@@ -34,6 +35,7 @@ mod canary;
 mod cluster_role;
 mod data_loss;
 mod desired;
+mod disruptions;
 mod hibernation;
 mod leaving;
 mod members;
@@ -43,6 +45,7 @@ mod nodes;
 mod observed;
 mod restore;
 mod rolling_update;
+mod rollout;
 pub mod scaling;
 mod settings;
 mod steps;
@@ -50,11 +53,12 @@ pub mod versions;
 pub mod volume_sets;
 mod volumes;
 
-pub use canary::rolled_out;
 pub use cluster_role::was_standby;
 pub use desired::{
-    DesiredState, Placement, Places, Preflight, Replacement, Role, Size, UpdateStrategy,
+    Candidate, DesiredState, EarlierRevision, Placement, Places, Preflight, Replacement, Revisions,
+    Role, Size, UpdateStrategy, Verdict,
 };
+pub use disruptions::evictable;
 pub use members::{Member, MemberDisposition, Members, MoveReason};
 pub use observed::{
     Canary, CanaryClients, Claim, ClusterObservation, ClusterSettings, Disk, Drain, Host, HostName,
@@ -62,6 +66,8 @@ pub use observed::{
     PlacementState, Pod, Revision, Rule, ShardSettings, Subject, Uid, Volume, WarmClaim,
 };
 pub use observed::{ClusterRole, Mismatch, Promotion};
+use rollout::Rollout;
+pub use rollout::{candidate, rolled_out};
 pub use settings::{Capacity, Obstacle};
 pub use steps::{Blocker, BlockerKind, Operation, OperationKind, Plan, RoleChange, Start, Step};
 
@@ -87,13 +93,16 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
     report_preflight(desired, observed, &mut plan);
 
     let members = Members::of(desired, observed);
+    let rollout = Rollout::of(desired, observed, &members);
+    rollout.report(&mut plan);
 
-    // These three apply in every phase below, also during a restore. `seal` tells the first members
+    // These four apply in every phase below, also during a restore. `seal` tells the first members
     // that the cluster exists, so that they create no second one on emptied volumes. The others
-    // delete ended Pods, and second volumes whose data volume is gone.
+    // delete ended Pods, and second volumes that no member will use.
     bootstrap::seal(observed, &mut plan);
     bootstrap::clear_ended(observed, &mut plan);
     volumes::clear_stale(observed, &mut plan);
+    volumes::clear_unbound_warm(desired, &members, &mut plan);
 
     // A restore in place replaces all members, so no other change runs beside it.
     if observed.awaits_restore && desired.preflight == Preflight::Passed {
@@ -119,11 +128,13 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
         volumes::clear_unused(observed, &mut plan);
         nodes::report_stuck_pods(&members, &mut plan);
         bootstrap::create_cluster(desired, observed, &members, &mut plan);
-        rolling_update::replace_broken(desired, &members, observed, &mut plan);
+        rolling_update::replace_broken(desired, observed, (&members, &rollout), &mut plan);
         return plan;
     }
 
-    plan_existing_cluster(desired, observed, &members, &mut plan);
+    plan_existing_cluster(desired, observed, (&members, &rollout), &mut plan);
+    // This comes last, because it leaves out the members whose Pods the plan replaces.
+    rollout.mark_revisions(&mut plan);
     plan
 }
 
@@ -146,10 +157,10 @@ fn report_preflight(desired: &DesiredState, observed: &ObservedState, plan: &mut
 }
 
 /// Plans for a cluster that has its ID. While it is unreachable, the plan only provides Pods and volumes.
-fn plan_existing_cluster(
-    desired: &DesiredState,
-    observed: &ObservedState,
-    members: &Members<'_>,
+fn plan_existing_cluster<'a>(
+    desired: &'a DesiredState,
+    observed: &'a ObservedState,
+    (members, rollout): (&'a Members<'a>, &'a Rollout<'a>),
     plan: &mut Plan,
 ) {
     if let Some(reason) = mismatches::contradiction(desired, observed, members) {
@@ -173,7 +184,7 @@ fn plan_existing_cluster(
 
     match &observed.cluster {
         Err(reason) => {
-            rolling_update::replace_broken(desired, members, observed, plan);
+            rolling_update::replace_broken(desired, observed, (members, rollout), plan);
             data_loss::report(desired, observed, members, plan);
             nodes::report_stuck_pods(members, plan);
             let reason = format!("{reason}. {}", data_loss::advice(desired));
@@ -190,14 +201,14 @@ fn plan_existing_cluster(
             settings::plan(desired, observed, cluster, members, plan);
             // The canary must be set before `rolling_update` returns its member to service.
             // It is the first node with a change, and only chosen clients connect to it.
-            canary::plan(desired, observed, cluster, members, plan);
+            canary::plan(desired, observed, cluster, (members, rollout), plan);
             nodes::remove_stale_nodes(members, cluster, plan);
 
             // Deletes Pods that still wait for a better place although their move has ended.
             moves::clear_unplaced(members, plan);
             leaving::plan(desired, observed, members, plan);
-            rolling_update::replace_broken(desired, members, observed, plan);
-            rolling_update::plan(desired, observed, cluster, members, plan);
+            rolling_update::replace_broken(desired, observed, (members, rollout), plan);
+            rolling_update::plan(desired, observed, cluster, (members, rollout), plan);
         }
     }
 

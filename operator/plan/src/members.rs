@@ -15,10 +15,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use crate::desired::{DesiredState, Preflight};
+use crate::desired::{DesiredState, Preflight, Verdict};
 use crate::observed::{
     Claim, ClusterObservation, HostName, MemberName, NodeId, NodeObservation, NodeState,
-    ObservedState, Pod, WarmClaim,
+    ObservedState, Pod, Revision, WarmClaim,
 };
 
 /// Why a member stays or is removed.
@@ -59,7 +59,7 @@ pub struct Member<'a> {
     pub move_reason: Option<MoveReason>,
 }
 
-impl Member<'_> {
+impl<'a> Member<'a> {
     pub(crate) fn stays(&self) -> bool {
         self.disposition == MemberDisposition::Stays
     }
@@ -79,6 +79,21 @@ impl Member<'_> {
         self.ready() && caught_up
     }
 
+    /// For how long the member has been ready; `None` if it is not.
+    pub(crate) fn ready_s(&self, observed: &ObservedState) -> Option<u64> {
+        let since_s = self.pod.filter(|pod| !pod.terminating)?.ready_since_s?;
+        Some(observed.now_s.saturating_sub(since_s))
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        self.node_state() == Some(NodeState::Draining)
+    }
+
+    /// The member does not serve, or is about to restart.
+    pub(crate) fn is_unavailable(&self) -> bool {
+        !self.is_serving() || self.is_draining()
+    }
+
     /// The member's claim is marked with a node.
     pub fn has_data(&self) -> bool {
         self.claim.is_some_and(|claim| claim.node.is_some())
@@ -94,9 +109,77 @@ impl Member<'_> {
         self.node.map(|node| node.state)
     }
 
-    /// The next Pod of the member needs a second volume that does not exist yet.
-    pub(crate) fn awaits_warm(&self, desired: &DesiredState) -> bool {
-        desired.warm.is_some() && self.warm.is_none()
+    /// The revision that the member's next Pod gets, if the member has one yet.
+    pub fn revision(&self) -> Option<&'a Revision> {
+        let marked = self.claim.and_then(|claim| claim.revision.as_ref());
+        marked.or(self.pod.map(|pod| &pod.revision))
+    }
+
+    /// A Pod of the member has been ready since it got its revision.
+    pub(crate) fn has_been_ready(&self) -> bool {
+        self.claim.is_some_and(|claim| claim.has_been_ready)
+    }
+
+    /// Whether a Pod of this revision mounts all volumes that may have the member's data.
+    pub(crate) fn fits(&self, desired: &DesiredState, revision: &Revision) -> bool {
+        // The claim gets its mark only after the node has started, so a mounted volume counts, too.
+        let is_mounted = self.warm.is_some_and(|warm| warm.capacity_bytes.is_some())
+            && self.revision().is_some_and(|own| desired.has_warm(own));
+        let uses_warm = is_mounted || self.claim.is_some_and(|claim| claim.warm);
+        !uses_warm || desired.has_warm(revision)
+    }
+
+    /// Whether the member has another revision than the stable one, and could run that again.
+    pub(crate) fn can_return(&self, desired: &DesiredState) -> bool {
+        let is_possible = |stable: &Revision| {
+            self.revision() != Some(stable)
+                && desired.can_build(stable)
+                && self.fits(desired, stable)
+        };
+        desired.revisions.stable_obstacle.is_none() && desired.stable().is_some_and(is_possible)
+    }
+
+    /// Whether the member's Pod has had its time to get ready, and its revision may be at fault.
+    pub(crate) fn misses_deadline(&self, desired: &DesiredState, observed: &ObservedState) -> bool {
+        let is_late = |pod: &&Pod| {
+            let deadline_s = pod.created_s + desired.update_strategy.progress_deadline_s;
+            !pod.terminating && pod.ready_since_s.is_none() && observed.now_s >= deadline_s
+        };
+        let Some(pod) = self.pod.filter(is_late) else {
+            return false;
+        };
+        // These have other causes. A new member may only lack a machine, and no data waits for it.
+        if !self.has_data()
+            || pod.lacks_data
+            || self.is_on_dead_host(observed)
+            || self.warm.is_some_and(|warm| warm.is_superseded)
+        {
+            return false;
+        }
+
+        if self.has_been_ready() {
+            return pod.keeps_crashing();
+        }
+        // A node that runs is not ready either while the others have no quorum.
+        !pod.started || pod.restarts > 0 || observed.has_quorum() || observed.claims.len() == 1
+    }
+
+    /// Whether the member may only be down because of its revision. Its volume must stay then.
+    fn awaits_start(&self, desired: &DesiredState, observed: &ObservedState) -> bool {
+        let deadline_s = desired.update_strategy.progress_deadline_s;
+        let has_time = |pod: &Pod| {
+            Some(&pod.revision) != self.revision() || observed.now_s < pod.created_s + deadline_s
+        };
+        let is_marked = self.claim.is_some_and(|claim| claim.revision.is_some());
+        let is_trying = is_marked && !self.has_been_ready() && self.pod.is_none_or(has_time);
+        let will_return = self.misses_deadline(desired, observed) && self.can_return(desired);
+        self.has_data() && !self.is_on_dead_host(observed) && (is_trying || will_return)
+    }
+
+    /// The Kubernetes node of the member's Pod or volume is not ready, or no longer exists.
+    fn is_on_dead_host(&self, observed: &ObservedState) -> bool {
+        let is_dead = |name| observed.hosts.get(name).is_none_or(|host| !host.ready);
+        self.host().is_some_and(is_dead)
     }
 
     /// The second volume with part of the member's data no longer exists. If the claim was
@@ -170,7 +253,7 @@ impl<'a> Members<'a> {
                     disposition: MemberDisposition::Stays,
                     move_reason: None,
                 };
-                member.disposition = disposition(&member, observed);
+                member.disposition = disposition(desired, &member, observed);
                 member
             })
             .collect();
@@ -227,7 +310,11 @@ fn node_of<'a>(cluster: &'a ClusterObservation, name: &MemberName) -> Option<&'a
 }
 
 /// Decides whether a member can stay, from its volumes and its node. [`choose_surplus`] may still remove it.
-fn disposition(member: &Member<'_>, observed: &ObservedState) -> MemberDisposition {
+fn disposition(
+    desired: &DesiredState,
+    member: &Member<'_>,
+    observed: &ObservedState,
+) -> MemberDisposition {
     let Some(claim) = member.claim else {
         // A running Pod without its claim loses its data at the next start.
         let runs = member.pod.is_some_and(|pod| pod.started);
@@ -252,7 +339,7 @@ fn disposition(member: &Member<'_>, observed: &ObservedState) -> MemberDispositi
         MemberDisposition::Released
     } else if claim.terminating || member.loses_warm() || out_of_reach(member, claim, observed) {
         MemberDisposition::VolumeLost
-    } else if is_lost {
+    } else if is_lost && !member.awaits_start(desired, observed) {
         MemberDisposition::Lost
     } else {
         MemberDisposition::Stays
@@ -336,6 +423,7 @@ fn starts_move(desired: &DesiredState, all: &[Member<'_>]) -> bool {
         && all.iter().all(is_in_service)
         && desired.preflight == Preflight::Passed
         && !desired.update_strategy.paused
+        && !matches!(desired.stored_verdict(), Verdict::Failed(_))
 }
 
 /// Marks surplus members for removal, first those that must move. A removal in progress continues,

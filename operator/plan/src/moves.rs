@@ -14,7 +14,7 @@
 use crate::desired::DesiredState;
 use crate::members::Members;
 use crate::observed::{ObservedState, Pod};
-use crate::rolling_update::soaking;
+use crate::rollout::Rollout;
 use crate::steps::{BlockerKind, Plan, Step};
 
 /// Returns why a member that moves must keep its replicas for now.
@@ -34,7 +34,13 @@ pub fn blocker(
         return Some((BlockerKind::DisruptionNotAllowed, reason.to_owned()));
     }
     // As in a rollout, members of the new spec must first stay healthy for some time.
-    soaking(desired, observed, members)
+    let min_ready_s = desired.update_strategy.min_ready_s;
+    let mut changed = members.staying().filter(|one| !one.outdated(desired));
+    if let Some(new) = changed.find(|one| one.ready_s(observed) < Some(min_ready_s)) {
+        let reason = format!("{} must be ready for {min_ready_s} s", new.name);
+        return Some((BlockerKind::Soaking, reason));
+    }
+    Rollout::of(desired, observed, members).canary_blocker()
 }
 
 /// Deletes Pods that wait for a new place although their repair has ended, such as after a

@@ -93,6 +93,14 @@ pub struct ObservedState {
     pub cluster: Result<ClusterObservation, String>,
 }
 
+impl ObservedState {
+    /// Whether the cluster answers, and all its shards have a leader.
+    pub(crate) fn has_quorum(&self) -> bool {
+        let cluster = self.cluster.as_ref();
+        cluster.is_ok_and(|cluster| cluster.leaderless == 0)
+    }
+}
+
 /// The objects of other [sets of volumes](crate::volume_sets) than that of the members.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Inactive {
@@ -135,6 +143,10 @@ pub struct Claim {
     pub node: Option<NodeId>,
     /// Part of the member's data is on a second volume.
     pub warm: bool,
+    /// The revision of the member, and so of its next Pod; `None` until the operator has marked it.
+    pub revision: Option<Revision>,
+    /// A Pod of the member has been ready since it got that revision.
+    pub has_been_ready: bool,
     /// One of the member's volumes is of another storage class or node pool than the spec's.
     pub is_superseded: bool,
     /// The Kubernetes node that the volume was created for, if any.
@@ -150,6 +162,9 @@ pub struct WarmClaim {
     pub capacity_bytes: Option<u64>,
     /// The claim is being deleted. Kubernetes keeps it until its Pod is deleted.
     pub terminating: bool,
+    /// It has no volume yet, and is of another storage class than the spec's. With a volume,
+    /// [`Claim::is_superseded`] says that.
+    pub is_superseded: bool,
 }
 
 /// The Pod of a member.
@@ -157,6 +172,8 @@ pub struct WarmClaim {
 pub struct Pod {
     pub uid: Uid,
     pub revision: Revision,
+    /// Time of its creation, in seconds since 1970.
+    pub created_s: u64,
     /// The Kubernetes node of the Pod.
     pub host: Option<HostName>,
     /// The Pod is being deleted.
@@ -185,6 +202,14 @@ pub struct Pod {
     pub disk_at_exit: Option<Disk>,
     /// The same for the warm disk.
     pub warm_disk_at_exit: Option<Disk>,
+}
+
+impl Pod {
+    /// Whether its container waits to start again after several crashes.
+    pub(crate) fn keeps_crashing(&self) -> bool {
+        const CRASHES_MIN: u32 = 3;
+        self.trouble.is_some() && self.restarts >= CRASHES_MIN
+    }
 }
 
 /// A Kubernetes node.
@@ -339,6 +364,8 @@ pub struct NodeObservation {
     pub has_failed_entry: bool,
     /// Number of replicas that the cluster map assigns to the node.
     pub replicas: u32,
+    /// The shards that have a replica on it, or are getting one. The meta group, 0, counts only for its voters.
+    pub shards: BTreeSet<u32>,
     /// All replicas have caught up with their leaders, except for entries in flight.
     pub caught_up: bool,
     pub disk: Disk,
@@ -350,14 +377,14 @@ pub struct NodeObservation {
     pub memory_limit_bytes: Option<u64>,
     /// Number of client streams.
     pub sessions: u32,
+    /// Maximum number of client streams; 0 if the node does not tell.
+    pub sessions_max: u32,
     /// Client requests since the process started.
     pub requests: u64,
     /// Client requests that failed because of the server.
     pub requests_failed: u64,
     /// Progress of the drain, if the node is being drained.
     pub drain: Option<Drain>,
-    /// What a drain for a restart would break. Only queried if a restart may be due.
-    pub restart_violations: Vec<String>,
 }
 
 /// A disk as its node reports it; zero while the node is down.

@@ -10,7 +10,7 @@
 //! *canary* is the first member of a rollout.
 
 use crate::observed::{
-    CanaryClients, ClusterSettings, MemberName, NodeId, NodeState, Promotion, Uid, Volume,
+    CanaryClients, ClusterSettings, MemberName, NodeId, NodeState, Promotion, Revision, Uid, Volume,
 };
 
 /// The steps that are safe now, and the blockers of the others.
@@ -31,6 +31,8 @@ pub enum Step {
         member: MemberName,
         volume: Volume,
         bytes: u64,
+        /// The revision whose spec has the storage class.
+        revision: Revision,
     },
     GrowVolume {
         member: MemberName,
@@ -46,6 +48,13 @@ pub enum Step {
         cluster: String,
         /// Whether the member has a warm volume: a second, cheaper one for rarely read data.
         warm: bool,
+    },
+    /// Stores the member's revision in an annotation of its claim.
+    MarkRevision {
+        member: MemberName,
+        uid: Uid,
+        revision: Revision,
+        has_been_ready: bool,
     },
     /// Marks the claim as released before its node is removed from the cluster. Later plans see the
     /// mark, and know that this member must leave.
@@ -79,6 +88,9 @@ pub enum Step {
     CreatePod {
         member: MemberName,
         start: Start,
+        revision: Revision,
+        /// The Pod takes the candidate of a rollout to a further member.
+        spreads: bool,
     },
     /// Gives the Pod of a bootstrap member the ID of its cluster, for each later start of its node.
     /// Without the ID, a node that restarts with an empty volume could create a second cluster.
@@ -157,13 +169,15 @@ impl Step {
             | Step::DeleteInactiveVolume { .. }
             // An outdated spec could remove replicas.
             | Step::UpdateClusterSettings(_)
+            // An outdated read could miss a pause or a failure of the rollout.
+            | Step::MarkRevision { .. }
             | Step::RemoveNode { .. } => true,
+            Step::CreatePod { spreads, .. } => *spreads,
             Step::SetNodeState { state, .. } => {
                 !matches!(state, NodeState::Active | NodeState::Cordoned)
             }
             Step::CreateVolume { .. }
             | Step::MarkVolume { .. }
-            | Step::CreatePod { .. }
             | Step::SetCanary { .. }
             | Step::ClearCanary
             | Step::SealPod { .. } => false,
@@ -221,7 +235,7 @@ pub enum BlockerKind {
     DisruptionNotAllowed,
     /// A restarted member is under observation.
     Soaking,
-    /// The first changed member has failed. The rollout stops until the spec changes.
+    /// A changed member has failed. The rollout stops until the spec changes.
     CanaryFailed,
     /// More members are lost than may be replaced at once.
     ReplacementLimitReached,
@@ -315,6 +329,13 @@ impl Plan {
     pub(crate) fn deletes(&self, name: &MemberName) -> bool {
         let mut steps = self.steps.iter();
         steps.any(|step| matches!(step, Step::DeletePod { member, .. } if member == name))
+    }
+
+    /// Whether the plan already deletes the member's Pod, or gives the member another revision.
+    pub(crate) fn replaces(&self, name: &MemberName) -> bool {
+        let marks =
+            |step: &Step| matches!(step, Step::MarkRevision { member, .. } if member == name);
+        self.deletes(name) || self.steps.iter().any(marks)
     }
 
     pub(crate) fn step(&mut self, step: Step) {

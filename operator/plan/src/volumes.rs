@@ -8,9 +8,9 @@
 //! while no node answers. A claim is *superseded* if the spec asks for another storage class or
 //! node pool.
 
-use crate::desired::{DesiredState, Size};
+use crate::desired::{DesiredState, Size, Verdict};
 use crate::members::Members;
-use crate::observed::{ClusterObservation, Disk, MemberName, ObservedState, Uid, Volume};
+use crate::observed::{ClusterObservation, Disk, MemberName, ObservedState, Pod, Uid, Volume};
 use crate::steps::{BlockerKind, OperationKind, Plan, Step};
 
 /// A volume expands automatically by one part in this many, when less than that is free.
@@ -34,6 +34,41 @@ pub fn clear_stale(observed: &ObservedState, plan: &mut Plan) {
                 uid: warm.uid.clone(),
             });
         }
+    }
+}
+
+/// Deletes the claims of second volumes that have no volume yet, and will get none: their storage class
+/// was corrected, or the spec that wanted them has failed or was taken back.
+pub fn clear_unbound_warm(desired: &DesiredState, members: &Members<'_>, plan: &mut Plan) {
+    let has_failed = matches!(desired.stored_verdict(), Verdict::Failed(_));
+    for member in members.staying() {
+        let (Some(claim), Some(warm)) = (member.claim, member.warm) else {
+            continue;
+        };
+        // Kubernetes binds the claim before it starts the Pod. So only a Pod without a host may wait for it.
+        let waiting = member.pod.filter(|pod| desired.has_warm(&pod.revision));
+        let is_needed =
+            waiting.is_some() || member.revision().is_some_and(|own| desired.has_warm(own));
+        let is_wanted = is_needed || (desired.warm.is_some() && !has_failed);
+        let is_unused = warm.capacity_bytes.is_none() && !claim.warm && !warm.terminating;
+        if !is_unused || (is_wanted && !warm.is_superseded) {
+            continue;
+        }
+
+        // The Pod goes first, so that its successor has the whole deadline for the new claim.
+        if let Some(pod) = waiting.filter(|pod| !pod.terminating && !plan.deletes(&member.name)) {
+            plan.step(Step::DeletePod {
+                member: member.name.clone(),
+                uid: pod.uid.clone(),
+                force: false,
+                why: "its second volume gets another storage class".to_owned(),
+            });
+        }
+        plan.step(Step::DeleteVolume {
+            member: member.name.clone(),
+            volume: Volume::Warm,
+            uid: warm.uid.clone(),
+        });
     }
 }
 
@@ -203,7 +238,8 @@ pub fn mark(
         };
         // An older Pod may still run without the second volume that it will get.
         // Once set, `warm` stays: it records that part of the member's data is on that volume.
-        let warm = claim.warm || member.warm.is_some() && !member.outdated(desired);
+        let mounts = |pod: &Pod| pod.started && desired.has_warm(&pod.revision);
+        let warm = claim.warm || member.warm.is_some() && member.pod.is_some_and(mounts);
         let is_new = claim.node.is_none_or(|marked| marked < node.id) || claim.warm != warm;
         if node.up && !claim.terminating && is_new {
             plan.step(Step::MarkVolume {

@@ -48,6 +48,8 @@ pub struct ObjectInputs<'a> {
     pub missing_kinds: &'a BTreeSet<Kind>,
     /// The CA certificates that clients must trust (PEM), once there are any.
     pub ca: Option<&'a str>,
+    /// The only members that may be evicted; `None` for any single one.
+    pub evictable: Option<BTreeSet<MemberName>>,
 }
 
 pub fn all(context: &Context<'_>, inputs: &ObjectInputs<'_>) -> Vec<Object> {
@@ -66,7 +68,11 @@ pub fn all(context: &Context<'_>, inputs: &ObjectInputs<'_>) -> Vec<Object> {
     let members = inputs.members.iter();
     all.extend(members.filter_map(|member| public_service(context, member)));
     all.extend(console_service(context));
-    all.extend(policies::disruption_budget(context, inputs.members.len()));
+    all.extend(policies::disruption_budget(
+        context,
+        inputs.members.len(),
+        inputs.evictable.as_ref(),
+    ));
     all.extend(policies::network_policy(context));
     all.extend(routes::all(context, inputs.ca));
     // Monitoring is skipped without its API. Routes are not, so that their missing API is reported.

@@ -2,12 +2,17 @@
 //!
 //! Each function returns `None` if the spec needs no such object, and the reconciler then deletes
 //! an earlier one. A *member* is a Pod with one Carillon node. Shards need a majority of their
-//! replicas, so only one member may be evicted at a time.
+//! replicas, so the budget limits evictions as the plan limits restarts.
 
+use std::collections::BTreeSet;
+
+use carillon_operator_plan::MemberName;
 use serde_json::json;
 
 use super::kinds::{DISRUPTION_BUDGET, NETWORK_POLICY, Object, POD_MONITOR};
-use super::{ADMIN_PORT, CLIENT_PORT, CONSOLE_PORT, Context, HTTP_PORT, PEER_PORT, WEB_PORT};
+use super::{
+    ADMIN_PORT, CLIENT_PORT, CONSOLE_PORT, Context, HTTP_PORT, MEMBER_LABEL, PEER_PORT, WEB_PORT,
+};
 
 /// Interval in which Prometheus scrapes the metrics.
 const SCRAPE_INTERVAL: &str = "15s";
@@ -15,7 +20,14 @@ const SCRAPE_INTERVAL: &str = "15s";
 /// Allows the eviction of one member at a time, out of `members`. Members that are being removed
 /// count, because they still have replicas. With one replica per shard there is no budget: it would
 /// block evictions permanently.
-pub fn disruption_budget(context: &Context<'_>, members: usize) -> Option<Object> {
+///
+/// A budget can only count, and knows no zones or shards. So while members are unavailable, it leaves out
+/// the `evictable` ones, and needs all others. One object changes at once, and two would not.
+pub fn disruption_budget(
+    context: &Context<'_>,
+    members: usize,
+    evictable: Option<&BTreeSet<MemberName>>,
+) -> Option<Object> {
     let spec = &context.cluster.spec;
     // A lower factor may not be in effect yet.
     let status = context.cluster.status.as_ref();
@@ -23,12 +35,20 @@ pub fn disruption_budget(context: &Context<'_>, members: usize) -> Option<Object
     if spec.replication_factor.max(replicas.unwrap_or_default()) == 1 {
         return None;
     }
-    // An absolute number instead of maxUnavailable, which Kubernetes supports only for Pods with a
-    // known controller.
+
+    let mut selector = json!({"matchLabels": context.selector()});
+    if let Some(group) = evictable.filter(|group| !group.is_empty()) {
+        let names: Vec<&str> = group.iter().map(MemberName::as_str).collect();
+        selector["matchExpressions"] =
+            json!([{"key": MEMBER_LABEL, "operator": "NotIn", "values": names}]);
+    }
+    // Members that the spec wants but that do not exist yet count as unavailable.
+    let members = members.max(spec.nodes as usize);
     let budget = json!({
-        // Members that the spec wants but that do not exist yet count as unavailable.
-        "minAvailable": members.max(spec.nodes as usize).saturating_sub(1),
-        "selector": {"matchLabels": context.selector()},
+        // An absolute number instead of maxUnavailable, which Kubernetes supports only for Pods with a
+        // known controller.
+        "minAvailable": members.saturating_sub(evictable.map_or(1, BTreeSet::len)),
+        "selector": selector,
         // A member without a quorum is not ready, but it may have the last replica of a shard.
         // So an unready Pod may be evicted only while the ready ones meet the budget.
         "unhealthyPodEvictionPolicy": "IfHealthyBudget",

@@ -105,6 +105,7 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
     let listed = answers.shards.iter().filter(|shard| shard.shard_id != 0);
     let work = answers.cluster.placement.as_ref();
     let nodes = answers.nodes.iter();
+    let mut by_node = shards_by_node(&answers.shards);
 
     ClusterReport {
         cluster: ClusterObservation {
@@ -112,7 +113,13 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
             nodes: nodes
                 .map(|node| {
                     let drain = answers.drains.get(&node.node_id);
-                    observe_node(addresses, node, !behind.contains(&node.node_id), drain)
+                    let shards = by_node.remove(&node.node_id).unwrap_or_default();
+                    observe_node(
+                        addresses,
+                        node,
+                        (shards, !behind.contains(&node.node_id)),
+                        drain,
+                    )
                 })
                 .collect(),
             settings: settings::parse(addresses, &answers.settings),
@@ -246,6 +253,25 @@ fn shard_report(shard: &proto::ShardStatus, names: &BTreeMap<u64, MemberName>) -
     }
 }
 
+/// The shards that need each node, now or at the end of a move.
+fn shards_by_node(shards: &[proto::ShardStatus]) -> BTreeMap<u64, BTreeSet<u32>> {
+    let mut all = BTreeMap::<u64, BTreeSet<u32>>::new();
+    for shard in shards {
+        // All nodes have a replica of the meta group, but only its voters count. Release 0.4 does not
+        // list them, so there a node that is down counts, too.
+        let counts = |replica: &&proto::ReplicaStatus| match &shard.meta_voter_node_ids[..] {
+            [] => shard.shard_id != 0 || replica.role() != Role::Learner,
+            voters => voters.contains(&replica.node_id),
+        };
+        for replica in shard.replicas.iter().filter(counts) {
+            all.entry(replica.node_id)
+                .or_default()
+                .insert(shard.shard_id);
+        }
+    }
+    all
+}
+
 /// Returns the nodes whose replicas of the shard are unreachable or lag.
 fn lacking(shard: &proto::ShardStatus) -> Vec<u64> {
     let leader = shard
@@ -274,7 +300,7 @@ fn lacking(shard: &proto::ShardStatus) -> Vec<u64> {
 fn observe_node(
     addresses: &MemberAddresses<'_>,
     node: &proto::NodeStatus,
-    caught_up: bool,
+    (shards, caught_up): (BTreeSet<u32>, bool),
     drain: Option<&proto::GetDrainResponse>,
 ) -> NodeObservation {
     let state = twin!(node.state(), proto::NodeState => NodeState {
@@ -290,6 +316,7 @@ fn observe_node(
         is_left_out: node.left_out,
         has_failed_entry: node.apply_failed,
         replicas: node.replicas_placed,
+        shards,
         caught_up: node.up && caught_up,
         disk: Disk {
             bytes: node.disk_bytes,
@@ -302,6 +329,7 @@ fn observe_node(
         memory_bytes: node.memory_bytes,
         memory_limit_bytes: Some(node.memory_limit_bytes).filter(|bytes| *bytes > 0),
         sessions: node.sessions,
+        sessions_max: node.sessions_max,
         requests: node.requests,
         requests_failed: node.requests_failed,
         drain: drain.filter(|_| drained).map(|drain| Drain {
@@ -312,11 +340,6 @@ fn observe_node(
             sessions_remaining: drain.sessions_remaining,
             since_s: u64::try_from(drain.started_at_ms / 1_000).unwrap_or_default(),
         }),
-        // For a node that is not drained, the answer is a dry run of a drain.
-        restart_violations: match (drained, drain) {
-            (false, Some(drain)) => drain.violations.clone(),
-            _ => Vec::new(),
-        },
     }
 }
 

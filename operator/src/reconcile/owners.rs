@@ -146,6 +146,8 @@ pub(super) fn skip_disruptions(planned: &mut Plan, has_ended: impl Fn(&MemberNam
         Step::DeletePod { member, .. } => has_ended(member),
         // An expansion and a hibernation need no replacement.
         Step::GrowVolume { .. } | Step::StopPods { .. } => true,
+        // These only need fresh reads, and stop nothing.
+        Step::CreatePod { .. } | Step::MarkRevision { .. } => true,
         step => !step.disrupts(),
     });
 }

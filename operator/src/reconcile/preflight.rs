@@ -2,7 +2,7 @@
 //!
 //! A *member* is a Pod with its volumes, and a *revision* is a hash of a Pod's settings. A
 //! *tolerated* revision differs from the desired one only because the operator has changed; its
-//! Pods keep running. The *last good* spec is one that a ready member has run. A *restore in place*
+//! Pods keep running. The *stable* revision is the last one that all members have run. A *restore in place*
 //! replaces all data with a backup. The operator restarts only a limited number of clusters at a
 //! time for its own changes; such a cluster has a *turn*.
 //!
@@ -25,7 +25,7 @@ use crate::build::{Context, pod};
 use crate::cluster::Connect;
 use crate::observe::Kubernetes;
 use crate::queue::key;
-use crate::{apply, maintenance, preflight, specs};
+use crate::{apply, maintenance, preflight, revisions, specs};
 
 /// Returns a running member that must stop for the spec, unless a ready member has that spec already.
 /// Before a restore in place, returns any member.
@@ -46,7 +46,7 @@ fn needs_check<'a>(desired: &DesiredState, observed: &'a ObservedState) -> Optio
 }
 
 /// Returns the member whose certificate the preflight Pod uses, while the spec needs such a Pod. New
-/// stores and a change of the last good spec need it even if no member runs.
+/// stores and a change of the stable spec need it even if no member runs.
 fn member_to_check(
     context: &Context<'_>,
     (desired, observed): (&DesiredState, &ObservedState),
@@ -65,17 +65,16 @@ fn member_to_check(
         return None;
     }
 
-    let has_changed = specs::last_good(context.cluster, observed).is_some_and(|(spec, image)| {
+    let stable = desired
+        .stable()
+        .filter(|_| observed.existing_cluster_id.is_some());
+    let stable = stable.and_then(|stable| revisions::spec_of(context.cluster, kubernetes, stable));
+    let has_changed = stable.is_some_and(|spec| {
         let cluster = with_spec(context, spec);
-        let good = Context {
-            cluster: &cluster,
-            version: cluster.spec.version.clone(),
-            image,
-            ..context.clone()
-        };
-        config::files(&good).is_ok_and(|files| pod::revision(&good, &files) != desired.revision)
+        let stable = context.of_spec(&cluster);
+        config::files(&stable).is_ok_and(|files| pod::revision(&stable, &files) != desired.revision)
     });
-    // Unchecked stores are object stores that neither a Pod nor the last good spec uses yet.
+    // Unchecked stores are object stores that neither a Pod nor the stable spec uses yet.
     let is_new = has_changed || specs::unchecked_stores(context.cluster, kubernetes).is_some();
     let first = kubernetes.members().pop_first();
     is_new.then(|| first.unwrap_or_else(|| MemberName::new(context.name, 0)))
@@ -140,8 +139,9 @@ impl<C: Connect> Reconciler<C> {
             let mut pods = observed.pods.iter();
             let outdated = pods.find(|(_, pod)| pod.revision != desired.revision);
             // A new cluster has no ServiceAccount yet, so the API server would reject its Pod.
-            let missing = member
-                .as_ref()
+            let mut claims = observed.claims.keys();
+            let missing = (member.as_ref())
+                .or_else(|| claims.find(|name| !observed.pods.contains_key(name)))
                 .filter(|_| observed.existing_cluster_id.is_some());
             let outdated = outdated.map(|(member, _)| member).or(missing);
             if let Err(error) = preflight::check(&self.client, context, files, outdated).await {

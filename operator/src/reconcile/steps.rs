@@ -4,36 +4,42 @@
 //! only if a plan from fresh reads has it, too. A *member* is a Pod with its volumes. A *set* is
 //! the volumes of one restore in place, which replaces all data with a backup.
 //!
-//! The *preflight* checks that Pods of a new spec can start. Until it has passed, missing Pods and
-//! volumes are built from an earlier spec that is known to work.
+//! A *revision* is the hash of a Pod's settings. The plan names the revision of each new Pod and volume,
+//! so these may be built from an earlier spec.
 
 use carillon_crds::ImCluster;
 use carillon_operator_plan::volume_sets::VolumeSet;
 use carillon_operator_plan::{
-    DesiredState, MemberDisposition, MemberName, Members, ObservedState, Plan, Preflight, Start,
-    Step, Volume, plan,
+    DesiredState, HostName, MemberDisposition, MemberName, Members, ObservedState, Plan, Preflight,
+    Revision, Start, Step, Volume, plan,
 };
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::core::Resource;
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use super::{Observation, ReconcileError, Reconciler, context, shared};
+use super::{Inputs, Observation, ReconcileError, Reconciler, cluster_version, context, shared};
 use crate::apply;
 use crate::apply_cache::ApplyCache;
 use crate::build::config::{self, NodeFiles};
 use crate::build::kinds::{CLAIM, Object, POD};
 use crate::build::{
-    CLUSTER_ID_ANNOTATION, Context, LEAVING_LABEL, NODE_ANNOTATION, RELEASED_ANNOTATION,
-    REPLACES_ANNOTATION, WARM_ANNOTATION, names, objects, pod, restore_in_place,
+    BEEN_READY_ANNOTATION, CLUSTER_ID_ANNOTATION, Context, LEAVING_LABEL, NODE_ANNOTATION,
+    RELEASED_ANNOTATION, REPLACES_ANNOTATION, REVISION_ANNOTATION, WARM_ANNOTATION, names, objects,
+    pod, restore_in_place,
 };
 use crate::cluster::{Admin, AdminError, Connect, MemberAddresses};
 use crate::observe::Objects;
 use crate::placement;
-use crate::resolve::{self, Target};
+use crate::resolve;
+use crate::revisions;
 use crate::scaling;
 use crate::specs::{self, StoredCluster};
 use crate::watches;
+
+/// Maximum number of Kubernetes nodes that are read at a time.
+const HOST_READS_MAX: usize = 8;
 
 /// The grace period of a member without client streams; `None` if it has some. The Pod's own period
 /// includes time to move streams away, and a node that hangs would use all of it.
@@ -55,51 +61,50 @@ fn assign_claim(set: &VolumeSet, replaces: Option<&str>, claim: &mut Object) {
     }
 }
 
-/// Returns the spec for a Pod that must be recreated before the new spec has passed its preflight. That
-/// is the last good spec, or else the spec of a ready member. `None` means: use the current spec.
-fn running_spec<A>(
+/// Returns the ImCluster with the spec of a revision; `None` if that is its own spec.
+fn earlier_spec<A>(
     cluster: &ImCluster,
+    revision: &Revision,
     (desired, observation): (&DesiredState, &Observation<A>),
-) -> Option<(ImCluster, Target)> {
-    if desired.preflight == Preflight::Passed {
+) -> Option<ImCluster> {
+    if *revision == desired.revision {
         return None;
     }
-
-    let (spec, image) = specs::last_good(cluster, &observation.observed).or_else(|| {
-        let mut pods = observation.observed.pods.values();
-        let ready =
-            pods.find(|pod| pod.ready_since_s.is_some() && pod.revision != desired.revision)?;
-        let (spec, image) = observation.kubernetes.specs.get(&ready.revision)?;
-        Some((serde_json::from_str(spec).ok()?, image.clone()))
-    })?;
-
-    let cluster = ImCluster {
-        spec,
+    let spec = revisions::spec_of(cluster, &observation.kubernetes, revision);
+    debug_assert!(spec.is_some(), "the plan names only known revisions");
+    Some(ImCluster {
+        spec: spec?,
         ..cluster.clone()
-    };
-    let target = Target {
-        version: cluster.spec.version.clone(),
-        image,
-        unsupported_upgrade: None,
-    };
-    Some((cluster, target))
+    })
 }
 
 /// Removes the steps that would create a member with a store that has not passed the preflight.
-/// If an earlier spec is known to work, the steps stay, because the member is built from that one.
 pub(super) fn skip_unchecked_members<A>(
     cluster: &ImCluster,
     (desired, observation): (&DesiredState, &Observation<A>),
     planned: &mut Plan,
 ) {
-    if desired.preflight != Preflight::Passed
-        && running_spec(cluster, (desired, observation)).is_none()
-        && specs::unchecked_stores(cluster, &observation.kubernetes).is_some()
+    if desired.preflight == Preflight::Passed
+        || specs::unchecked_stores(cluster, &observation.kubernetes).is_none()
     {
-        for member in planned.created_pods() {
+        return;
+    }
+    for step in planned.steps.clone() {
+        if let Step::CreatePod {
+            member, revision, ..
+        } = step
+            && revision == desired.revision
+        {
             planned.skip_creation(&member);
         }
     }
+}
+
+/// The state and the plan from fresh reads.
+struct Confirmation<A> {
+    desired: DesiredState,
+    observation: Observation<A>,
+    planned: Plan,
 }
 
 /// Whether the later steps of a plan may run although this one has failed.
@@ -151,43 +156,35 @@ impl<C: Connect> Reconciler<C> {
         Ok(())
     }
 
-    /// Runs the steps of a plan in order. Before a disruptive step, everything is read and planned
-    /// again. The step runs only if the new plan still contains it.
+    /// Runs the steps of a plan in order. Before the first disruptive step, everything is read and
+    /// planned again, once. Such a step runs only if the new plan contains it, too.
     pub(super) async fn execute(
         &self,
-        cluster: &ImCluster,
+        inputs: &Inputs<'_, C::Admin>,
         desired: &DesiredState,
         planned: &Plan,
-        observation: &Observation<C::Admin>,
         cache: &ApplyCache,
     ) -> Result<(), ReconcileError> {
-        let mut failure = None;
+        let (context, cluster) = (inputs.context, inputs.context.cluster);
+        let (mut failure, mut confirmation) = (None, None);
         for step in &planned.steps {
             self.must_lead()?;
-            let done = if step.disrupts() {
+            if step.disrupts() && confirmation.is_none() {
+                confirmation = self.plan_again(inputs, desired, cache).await?;
+            }
+            let states = match &confirmation {
+                _ if !step.disrupts() => (desired, inputs.observation),
                 // The plan is for an outdated spec. The watch starts another reconciliation.
-                let Some((cluster, fresh)) = self.observe_again(cluster, cache).await? else {
-                    return Ok(());
-                };
-                let (mut fresh_desired, files, target) = self.resolve_spec(&cluster, &fresh)?;
-                // The spec alone does not give these three, so they keep the values of this
-                // reconciliation. `tolerated` has the Pod revisions of an earlier operator that
-                // match the spec, and `places` what the members must be spread over.
-                fresh_desired.tolerated = desired.tolerated.clone();
-                fresh_desired.places = desired.places;
-                fresh_desired.preflight = desired.preflight.clone();
-
-                if !plan(&fresh_desired, &fresh.observed).steps.contains(step) {
+                None => return Ok(()),
+                Some(fresh) if fresh.planned.steps.contains(step) => {
+                    (&fresh.desired, &fresh.observation)
+                }
+                Some(_) => {
                     tracing::info!(?step, "step no longer needed");
                     continue;
                 }
-                self.run_step(&cluster, &target, &files, step, (&fresh_desired, &fresh))
-                    .await
-            } else {
-                let (_, files, target) = self.resolve_spec(cluster, observation)?;
-                self.run_step(cluster, &target, &files, step, (desired, observation))
-                    .await
             };
+            let done = self.run_step(context, inputs.files, step, states).await;
 
             match done {
                 Ok(()) => self.events.step(cluster, step).await,
@@ -212,74 +209,103 @@ impl<C: Connect> Reconciler<C> {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Derives the desired state, the nodes' configuration and the release from the spec.
-    fn resolve_spec(
+    /// Plans from reads of the API server instead of the caches. Returns `None` if the ImCluster has
+    /// changed, or no longer exists.
+    async fn plan_again(
         &self,
-        cluster: &ImCluster,
-        observation: &Observation<C::Admin>,
-    ) -> Result<(DesiredState, NodeFiles, Target), ReconcileError> {
-        let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
-        let target = self.target(cluster, observation);
-        let context = context(cluster, &name, &namespace, &target);
-        let files = config::files(&context)?;
-        let mut desired = resolve::desired(&context, &files, target.unsupported_upgrade.clone());
-        scaling::damp(cluster, &observation.observed, &mut desired);
-        Ok((desired, files, target))
-    }
-
-    /// Reads everything from the API server instead of the caches. Returns `None` if the
-    /// ImCluster has changed, or no longer exists.
-    async fn observe_again(
-        &self,
-        cluster: &ImCluster,
+        inputs: &Inputs<'_, C::Admin>,
+        desired: &DesiredState,
         cache: &ApplyCache,
-    ) -> Result<Option<(ImCluster, Observation<C::Admin>)>, ReconcileError> {
-        let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
-        let clusters: Api<StoredCluster> = Api::namespaced(self.client.clone(), &namespace);
-        let Some(fresh) = clusters.get_opt(&name).await? else {
+    ) -> Result<Option<Confirmation<C::Admin>>, ReconcileError> {
+        let (name, namespace) = (inputs.context.name, inputs.context.namespace);
+        let cached = inputs.context.cluster;
+        let clusters: Api<StoredCluster> = Api::namespaced(self.client.clone(), namespace);
+        let Some(fresh) = clusters.get_opt(name).await? else {
             return Ok(None);
         };
         // A newer spec has not passed the preflight. A deletion raises the generation, too.
-        if (fresh.uid(), fresh.meta().generation) != (cluster.uid(), cluster.meta().generation) {
+        if (fresh.uid(), fresh.meta().generation) != (cached.uid(), cached.meta().generation) {
             return Ok(None);
         }
         // An invalid spec may have been replaced with the last valid one.
-        let fresh = fresh.with_spec(cluster.spec.clone());
+        let cluster = fresh.with_spec(cached.spec.clone());
 
-        let pods: Api<Pod> = Api::namespaced(self.client.clone(), &namespace);
-        let claims: Api<PersistentVolumeClaim> = Api::namespaced(self.client.clone(), &namespace);
-        let hosts: Api<Node> = Api::all(self.client.clone());
-        let mut objects = Objects {
-            pods: shared(watches::list(&pods, &name, watches::trim_pod).await?),
-            claims: shared(watches::list(&claims, &name, watches::trim_claim).await?),
-            ..Objects::default()
-        };
-        let mut found = Vec::new();
-        for name in objects.host_names() {
-            found.extend(hosts.get_opt(name).await?);
+        let objects = self.read_objects(inputs).await?;
+        let observation = self.observe(&cluster, &objects, cache).await;
+        // A finalized upgrade may have changed the release to roll out, and so the Pods of the plan.
+        let target = self.target(&cluster, &observation);
+        if target != *inputs.target {
+            return Ok(None);
         }
-        objects.hosts = shared(found);
 
-        let observation = self.observe(&fresh, &objects, cache).await;
-        Ok(Some((fresh, observation)))
+        let context = context(&cluster, name, namespace, &target);
+        let mut fresh = DesiredState {
+            // The spec alone does not give these three, so they keep the values of this
+            // reconciliation. `tolerated` has the Pod revisions of an earlier operator that
+            // match the spec, and `places` what the members must be spread over.
+            tolerated: desired.tolerated.clone(),
+            places: desired.places,
+            preflight: desired.preflight.clone(),
+            revisions: revisions::read(
+                &context,
+                &observation.kubernetes,
+                cluster_version(&cluster, &observation),
+            ),
+            ..resolve::desired(&context, inputs.files, target.unsupported_upgrade.clone())
+        };
+        scaling::damp(&cluster, &observation.observed, &mut fresh);
+        Ok(Some(Confirmation {
+            planned: plan(&fresh, &observation.observed),
+            desired: fresh,
+            observation,
+        }))
     }
 
-    /// Creates a claim that fits the Pod that its member gets, which may be of an earlier spec.
+    /// Reads the Pods and the claims from the API server, and the Kubernetes nodes that look dead.
+    async fn read_objects(&self, inputs: &Inputs<'_, C::Admin>) -> Result<Objects, ReconcileError> {
+        let (name, namespace) = (inputs.context.name, inputs.context.namespace);
+        let pods: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
+        let claims: Api<PersistentVolumeClaim> = Api::namespaced(self.client.clone(), namespace);
+        let mut objects = Objects {
+            pods: shared(watches::list(&pods, name, watches::trim_pod).await?),
+            claims: shared(watches::list(&claims, name, watches::trim_claim).await?),
+            ..Objects::default()
+        };
+
+        // Only a host that is dead or gone makes the plan delete anything. So the others come from the cache.
+        let cached = &inputs.observation.observed.hosts;
+        let (alive, doubtful): (Vec<String>, Vec<String>) =
+            objects.host_names().into_iter().cloned().partition(|name| {
+                let host = cached.get(&HostName(name.clone()));
+                host.is_some_and(|host| host.ready && !host.out_of_service)
+            });
+        let hosts: Api<Node> = Api::all(self.client.clone());
+        let reads = stream::iter(doubtful).map(|name| {
+            let hosts = hosts.clone();
+            async move { hosts.get_opt(&name).await }
+        });
+        let found: Vec<Option<Node>> = reads.buffer_unordered(HOST_READS_MAX).try_collect().await?;
+
+        objects.hosts = shared(found.into_iter().flatten().collect());
+        let alive = inputs
+            .objects
+            .hosts
+            .iter()
+            .filter(|host| alive.contains(&host.name_any()));
+        objects.hosts.extend(alive.cloned());
+        Ok(objects)
+    }
+
+    /// Creates a claim with the storage class of a revision.
     async fn create_volume(
         &self,
         context: &Context<'_>,
         (member, volume, bytes): (&MemberName, Volume, u64),
+        revision: &Revision,
         (desired, observation): (&DesiredState, &Observation<C::Admin>),
     ) -> Result<(), ReconcileError> {
-        let running = running_spec(context.cluster, (desired, observation));
-        // An earlier spec without a second volume has no storage class for one.
-        let running = running
-            .filter(|(running, _)| volume == Volume::Data || running.spec.storage.warm.is_some());
-        let mut claim = match &running {
-            Some((cluster, target)) => {
-                let earlier = super::context(cluster, context.name, context.namespace, target);
-                pod::claim(&earlier, member, volume, bytes)
-            }
+        let mut claim = match earlier_spec(context.cluster, revision, (desired, observation)) {
+            Some(earlier) => pod::claim(&context.of_spec(&earlier), member, volume, bytes),
             None => pod::claim(context, member, volume, bytes),
         };
 
@@ -288,21 +314,21 @@ impl<C: Connect> Reconciler<C> {
         Ok(self.applier.create(context.cluster, &claim).await?)
     }
 
-    /// Creates a member's Pod from the current spec, or from an earlier one until the preflight passes.
-    async fn create_pod_of_safe_spec(
+    /// Creates a member's Pod from the spec of a revision.
+    async fn create_pod_of_revision(
         &self,
         context: &Context<'_>,
         files: &NodeFiles,
-        new_pod: (&MemberName, &Start),
+        new_pod: (&MemberName, &Start, &Revision),
         states: (&DesiredState, &Observation<C::Admin>),
     ) -> Result<(), ReconcileError> {
-        let Some((cluster, target)) = running_spec(context.cluster, states) else {
+        let Some(cluster) = earlier_spec(context.cluster, new_pod.2, states) else {
             return self.create_pod(context, files, new_pod, states).await;
         };
 
-        let context = super::context(&cluster, context.name, context.namespace, &target);
+        let context = context.of_spec(&cluster);
         let files = config::files(&context)?;
-        // An earlier operator may have written other files for that spec.
+        // Its configuration was deleted with its last Pod, or an earlier operator has written another one.
         self.applier
             .apply(&cluster, &objects::config(&context, &files))
             .await?;
@@ -314,11 +340,13 @@ impl<C: Connect> Reconciler<C> {
         &self,
         context: &Context<'_>,
         files: &NodeFiles,
-        (member, start): (&MemberName, &Start),
+        (member, start, revision): (&MemberName, &Start, &Revision),
         (desired, observation): (&DesiredState, &Observation<C::Admin>),
     ) -> Result<(), ReconcileError> {
         let (cluster, observed) = (context.cluster, &observation.observed);
         let mut pod = pod::pod(context, files, member, start);
+        // The hash differs if an earlier operator has built that revision. The Pod still stands for it.
+        pod.body["metadata"]["annotations"][REVISION_ANNOTATION] = json!(revision.0);
         pod::mount_set(&observation.kubernetes.selection.active, &mut pod);
         if let Some(old) = &observed.replacing {
             pod::set_replaced_cluster(old, &mut pod);
@@ -347,15 +375,12 @@ impl<C: Connect> Reconciler<C> {
     #[expect(clippy::too_many_lines, reason = "one row for each kind of step")]
     async fn run_step(
         &self,
-        cluster: &ImCluster,
-        target: &Target,
+        context: &Context<'_>,
         files: &NodeFiles,
         step: &Step,
         (desired, observation): (&DesiredState, &Observation<C::Admin>),
     ) -> Result<(), ReconcileError> {
-        let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
-        let context = context(cluster, &name, &namespace, target);
-        let (client, namespace) = (&self.client, namespace.as_str());
+        let (client, cluster, namespace) = (&self.client, context.cluster, context.namespace);
         tracing::info!(?step, "running step");
 
         // If no member has answered, only the steps that call the admin API fail.
@@ -369,14 +394,15 @@ impl<C: Connect> Reconciler<C> {
                 member,
                 volume,
                 bytes,
+                revision,
             } => {
-                self.create_volume(&context, (member, *volume, *bytes), states)
+                self.create_volume(context, (member, *volume, *bytes), revision, states)
                     .await?;
             }
             // The first data volume of the new set makes that set the active one.
             Step::BeginRestore { member, bytes } => {
                 if let Some((old, new_set)) = restore_in_place(cluster) {
-                    let mut claim = pod::claim(&context, member, Volume::Data, *bytes);
+                    let mut claim = pod::claim(context, member, Volume::Data, *bytes);
                     assign_claim(&new_set, Some(old), &mut claim);
                     self.applier.create(cluster, &claim).await?;
                 }
@@ -408,9 +434,28 @@ impl<C: Connect> Reconciler<C> {
                 let change = json!({"metadata": {"annotations": {CLUSTER_ID_ANNOTATION: cluster}}});
                 apply::merge(client, namespace, POD, member.as_str(), uid, change).await?;
             }
-            Step::CreatePod { member, start } => {
-                self.create_pod_of_safe_spec(&context, files, (member, start), states)
+            Step::CreatePod {
+                member,
+                start,
+                revision,
+                ..
+            } => {
+                self.create_pod_of_revision(context, files, (member, start, revision), states)
                     .await?;
+            }
+            Step::MarkRevision {
+                member,
+                uid,
+                revision,
+                has_been_ready,
+            } => {
+                // `null` removes an annotation.
+                let been_ready = has_been_ready.then_some("true");
+                let marks =
+                    json!({REVISION_ANNOTATION: revision.0, BEEN_READY_ANNOTATION: been_ready});
+                let change = json!({"metadata": {"annotations": marks}});
+                let name = names::claim_in(set, member, Volume::Data);
+                apply::merge(client, namespace, CLAIM, &name, uid, change).await?;
             }
             Step::GrowVolume {
                 member,
@@ -489,7 +534,7 @@ impl<C: Connect> Reconciler<C> {
             Step::RemoveNode { node } => admin?.remove_node(*node).await?,
             Step::UpdateClusterSettings(settings) => {
                 let addresses = MemberAddresses {
-                    cluster: &name,
+                    cluster: context.name,
                     namespace,
                 };
                 match admin?.update_cluster_settings(&addresses, settings).await {

@@ -191,6 +191,7 @@ pub(crate) fn all(cluster: &ImCluster) -> Vec<Object> {
         files_in_use: &[],
         missing_kinds: &Default::default(),
         ca: Some("PEM"),
+        evictable: None,
     };
     let mut all = objects::all(&context, &inputs);
     for (index, member) in members().iter().enumerate() {

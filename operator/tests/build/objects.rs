@@ -2,7 +2,7 @@
 
 use carillon_crds::ImCluster;
 use carillon_operator::build::kinds::{DISRUPTION_BUDGET, Kind, Object};
-use carillon_operator::build::{claim_metadata, pod};
+use carillon_operator::build::{claim_metadata, pod, policies};
 use carillon_operator_plan::{MemberName, Volume};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::{Ingress, NetworkPolicy};
@@ -236,6 +236,27 @@ fn disruption_budget_counts_existing_members() {
     assert_eq!(budget(5), Some(json!(4)));
     assert_eq!(budget(3), Some(json!(2)));
     assert_eq!(budget(1), Some(json!(2)));
+}
+
+#[test]
+fn disruption_budget_needs_all_members_but_the_evictable_ones() {
+    let cluster = cluster(|_| ());
+    let budget = |evictable: &[u32]| {
+        let group = evictable
+            .iter()
+            .map(|index| MemberName::new("chat", *index));
+        let budget = policies::disruption_budget(&context(&cluster), 3, Some(&group.collect()));
+        budget.expect("three replicas").body["spec"].clone()
+    };
+    let (open, closed) = (budget(&[0, 2]), budget(&[]));
+    let left_out = &open["selector"]["matchExpressions"][0];
+    assert_eq!(left_out["operator"], "NotIn");
+    assert_eq!(left_out["values"], json!(["chat-0", "chat-2"]));
+    assert_eq!(
+        (&open["minAvailable"], &closed["minAvailable"]),
+        (&json!(1), &json!(3))
+    );
+    assert!(closed["selector"]["matchExpressions"].is_null());
 }
 
 #[test]

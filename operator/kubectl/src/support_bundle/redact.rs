@@ -14,12 +14,13 @@ use serde_json::Value;
 pub(super) const HIDDEN: &str = "(redacted)";
 /// Keys with a complete object or spec. They would repeat everything that is redacted
 /// elsewhere.
-const COPIES: [&str; 5] = [
+const COPIES: [&str; 6] = [
     LAST_APPLIED,
     "carillon.dev/spec",
     "carillon.dev/config",
     "lastValidSpec",
     "lastGoodSpec",
+    "revisionSpecs",
 ];
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 /// Parts of names whose values are secrets.

@@ -16,10 +16,43 @@ use carillon_operator_plan::{
     BlockerKind, Claim, ClusterObservation, ClusterSettings, DesiredState, Disk, Drain, Host,
     HostName, MemberName, NodeId, NodeObservation, NodeState, ObservedState, Placement,
     PlacementState, Plan, Pod, Preflight, Replacement, Revision, Role, Size, Start, Step, Uid,
-    UpdateStrategy, Volume, plan,
+    UpdateStrategy, Volume,
 };
 
 const NOW_S: u64 = 100_000;
+
+/// The plan after all revisions are marked. So a test shows what happens to a member, and not its marks.
+pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
+    let mut seen = observed.clone();
+    for (name, claim) in &mut seen.claims {
+        if let Some(pod) = seen.pods.get(name).filter(|_| claim.revision.is_none()) {
+            claim.revision = Some(pod.revision.clone());
+            claim.has_been_ready = pod.ready_since_s.is_some();
+        }
+    }
+    for step in carillon_operator_plan::plan(desired, &seen).steps {
+        if let Step::MarkRevision {
+            member,
+            revision,
+            has_been_ready,
+            ..
+        } = step
+        {
+            let claim = seen.claims.get_mut(&member).expect("a claim");
+            (claim.revision, claim.has_been_ready) = (Some(revision), has_been_ready);
+        }
+    }
+    carillon_operator_plan::plan(desired, &seen)
+}
+
+fn create_pod(index: u32) -> Step {
+    Step::CreatePod {
+        member: member(index),
+        start: Start::Join,
+        revision: Revision("new".to_owned()),
+        spreads: false,
+    }
+}
 
 fn member(index: u32) -> MemberName {
     MemberName::new("chat", index)
@@ -50,6 +83,8 @@ pub fn desired(nodes: u32) -> DesiredState {
         update_strategy: UpdateStrategy {
             paused: false,
             min_ready_s: 10,
+            progress_deadline_s: 300,
+            unavailable_max: 1,
             soak_s: None,
             canary_clients: None,
             finalize_after_s: 0,
@@ -65,6 +100,7 @@ pub fn desired(nodes: u32) -> DesiredState {
         unsupported_upgrade: None,
         tolerated: Default::default(),
         rolled_out: Vec::new(),
+        revisions: Default::default(),
         preflight: Preflight::Passed,
     }
 }
@@ -73,6 +109,7 @@ pub fn pod(index: u32) -> Pod {
     Pod {
         uid: Uid(format!("pod-{index}")),
         revision: Revision("new".to_owned()),
+        created_s: NOW_S - 2_000,
         host: Some(HostName(format!("host-{index}"))),
         terminating: false,
         bootstraps: false,
@@ -98,6 +135,8 @@ pub fn claim(index: u32) -> Claim {
         released: false,
         node: Some(NodeId(u64::from(index) + 1)),
         warm: false,
+        revision: None,
+        has_been_ready: false,
         is_superseded: false,
         host: None,
     }
@@ -124,7 +163,8 @@ fn node(index: u32) -> NodeObservation {
         requests: 10_000,
         requests_failed: 0,
         drain: None,
-        restart_violations: Vec::new(),
+        shards: (0..=8).collect(),
+        sessions_max: 1_000,
     }
 }
 
@@ -241,7 +281,7 @@ fn other_members_wait_until_bootstrap_members_create_the_cluster() {
         .steps
         .iter()
         .filter_map(|step| match step {
-            Step::CreatePod { member, start } => Some((member.index(), start.clone())),
+            Step::CreatePod { member, start, .. } => Some((member.index(), start.clone())),
             _ => None,
         })
         .collect();
@@ -279,10 +319,7 @@ fn lost_pod_is_recreated_at_once_and_joins() {
         ..node(1)
     };
     let plan = plan(&desired(3), &seen);
-    let made = Step::CreatePod {
-        member: member(1),
-        start: Start::Join,
-    };
+    let made = create_pod(1);
     assert_eq!(plan.steps, [made]);
     assert!(is_blocked_by(&plan, BlockerKind::Starting));
 }
@@ -409,10 +446,9 @@ fn canary_soaks_before_the_rollout_continues() {
 }
 
 #[test]
-fn single_node_restarts_despite_violations() {
+fn single_node_restarts_although_its_shards_stop() {
     let mut seen = observed(1);
     pod_of(&mut seen, 0).revision = Revision("old".to_owned());
-    of(&mut seen, 0).restart_violations = vec!["8 shards have no majority".to_owned()];
     let forced_drain = Step::SetNodeState {
         node: NodeId(1),
         member: Some(member(0)),

@@ -12,6 +12,8 @@ use crate::kubernetes::Pod;
 use crate::world::{World, WrongPlan};
 
 const SHARDS: usize = 8;
+/// The client streams that a node can hold.
+pub const SESSIONS_MAX: u32 = 100;
 /// The error of a bootstrap member whose volume is empty, and that reaches no other one.
 pub const NO_DATA: &str = "the volume is empty";
 /// Maximum number of replicas that move in one tick.
@@ -31,6 +33,9 @@ pub struct Cluster {
     pub canary: Option<(Canary, u64)>,
     /// Processes that started before this time have nearly reached their memory limit.
     pub memory_full_before_s: u64,
+    pub sessions_per_node: u32,
+    /// Replicas move only away from nodes that are removed.
+    pub keeps_placement: bool,
 }
 
 pub struct Node {
@@ -349,7 +354,7 @@ impl World {
                         .replicas(to?)
                         .min(self.cluster.replicas(fullest));
                 let all_up = self.cluster.nodes.keys().all(|id| self.up(*id));
-                (gap >= 2 && all_up).then_some(fullest)
+                (gap >= 2 && all_up && !self.cluster.keeps_placement).then_some(fullest)
             };
             if let (Some(from), Some(to)) = (from.or_else(balance), to) {
                 let shard = &mut self.cluster.shards[index];
@@ -446,11 +451,12 @@ impl World {
             _ => false,
         };
         let drained = matches!(node.state, NodeState::Draining | NodeState::Decommissioning);
-        let restart_violations = if self.may_lose(id) {
-            Vec::new()
-        } else {
-            vec!["a shard would lose its majority".to_owned()]
-        };
+        let shards = (1..).zip(&self.cluster.shards);
+        let shards = shards.filter(|(_, shard)| {
+            shard.contains(&id) && self.wrong_plan != WrongPlan::IgnoresSharedShards
+        });
+        let pod = self.pods.get(&node.member);
+        let fails = pod.is_some_and(|pod| pod.revision.0.starts_with("faulty"));
         NodeObservation {
             id,
             member: Some(node.member.clone()),
@@ -464,9 +470,10 @@ impl World {
                 u64::from(since < self.cluster.memory_full_before_s)
             }),
             memory_limit_bytes: Some(1),
-            sessions: 0,
-            requests: 0,
-            requests_failed: 0,
+            sessions: self.cluster.sessions_per_node,
+            sessions_max: SESSIONS_MAX,
+            requests: 100,
+            requests_failed: if fails { 100 } else { 0 },
             drain: drained.then(|| Drain {
                 // With one replica per shard, a node cannot transfer its leaderships.
                 done: done && (self.cluster.factor() > 1 || replicas == 0),
@@ -476,7 +483,7 @@ impl World {
                 sessions_remaining: u32::from(self.now_s < node.drained_at_s),
                 since_s: node.drain_since_s,
             }),
-            restart_violations,
+            shards: shards.map(|(number, _)| number).collect(),
             is_left_out: false,
             has_failed_entry: false,
         }

@@ -1,9 +1,12 @@
 //! Random faults and changes by users. Data is lost only where the cluster can tolerate it: one
 //! volume at a time, while everything else is healthy.
 
-use carillon_operator_plan::{HostName, MemberName, NodeState, Preflight, Revision, Rule, Subject};
+use carillon_operator_plan::{
+    HostName, MemberName, NodeState, Preflight, Revision, Rule, Subject, evictable,
+};
 
-use crate::kubernetes::Host;
+use crate::invariants;
+use crate::kubernetes::{Host, MISSPELT_CLASS};
 use crate::world::{WARM, World};
 
 /// Minimum number of Kubernetes nodes.
@@ -39,6 +42,7 @@ pub fn fail(world: &mut World) {
                 empty_volume(world, &name);
             }
         }
+        37 if !fragile => evict(world),
         _ => {}
     }
 }
@@ -77,6 +81,7 @@ pub fn end(world: &mut World) {
     start_hosts(world);
     let number = world.rng.below(1_000);
     apply(world, format!("good-end-{number}"));
+    world.desired.revisions.volumes.clear();
     world.desired.paused = false;
     world.desired.update_strategy.paused = false;
     world.desired.replacement.at_once = 1;
@@ -117,7 +122,10 @@ fn edit(world: &mut World) {
     match world.rng.below(14) {
         0 | 1 => world.desired.nodes = factor + world.rng.below(4) as u32,
         2 | 3 => apply(world, format!("good-{number}")),
-        4 => apply(world, format!("bad-{number}")),
+        4 => {
+            let kind = ["bad", "huge", "faulty"][number as usize % 3];
+            apply(world, format!("{kind}-{number}"));
+        }
         5 => {
             let some = MemberName::new("chat", world.rng.below(6) as u32);
             world.desired.candidates = [some].into();
@@ -125,6 +133,9 @@ fn edit(world: &mut World) {
         6 => world.desired.update_strategy.paused = world.rng.chance(40),
         7 if world.desired.warm.is_none() && world.rng.chance(30) => {
             world.desired.warm = Some(WARM);
+            if world.rng.chance(40) {
+                world.desired.revisions.volumes = MISSPELT_CLASS.to_owned();
+            }
             apply(world, format!("good-warm-{number}"));
         }
         7 => world.desired.volume.bytes += 1 << 30,
@@ -141,6 +152,7 @@ fn edit(world: &mut World) {
             };
             world.desired.placement.rules.insert("ann".to_owned(), rule);
         }
+        13 if world.rng.chance(30) => delete_secret(world),
         _ => {
             world.desired.paused = world.rng.chance(20);
             world.desired.replacement.at_once = world.rng.below(3) as u32;
@@ -182,8 +194,37 @@ fn some_pod(world: &mut World) -> Option<MemberName> {
     names.get(index).cloned()
 }
 
-fn delete_pod(world: &mut World) {
+/// Evicts a Pod if the disruption budget allows that. The budget must keep the other replicas available.
+pub fn evict(world: &mut World) {
     let Some(name) = some_pod(world) else { return };
+    let is_allowed = match evictable(&world.desired, &world.observe()) {
+        Some(group) => group.contains(&name),
+        None => whole(world),
+    };
+    if is_allowed && world.cluster.factor() > 1 {
+        invariants::quorum::check(world, &name);
+        delete_pod_of(world, name);
+    }
+}
+
+/// Deletes a Secret that the Pods of some member's revision need. Later revisions do not need it.
+pub fn delete_secret(world: &mut World) {
+    let Some(name) = some_pod(world) else { return };
+    let revision = world.pods[&name].revision.clone();
+    world.note(format!("a user deletes the Secret of {revision:?}"));
+    if revision == world.desired.revision {
+        world.desired.preflight = Preflight::Failed("the Secret does not exist".to_owned());
+    }
+    world.lacks_secret.insert(revision);
+}
+
+pub fn delete_pod(world: &mut World) {
+    if let Some(name) = some_pod(world) {
+        delete_pod_of(world, name);
+    }
+}
+
+pub fn delete_pod_of(world: &mut World, name: MemberName) {
     world.note(format!("a user deletes the Pod {name}"));
     let gone_at_s = world.now_s + 1;
     if let Some(pod) = world.pods.get_mut(&name) {
@@ -292,7 +333,7 @@ fn host_is_removed(world: &mut World) {
     world.hosts.insert(new, host);
 }
 
-fn pod_ends(world: &mut World) {
+pub fn pod_ends(world: &mut World) {
     let Some(name) = some_pod(world) else { return };
     world.note(format!("{name} is evicted by its kubelet"));
     if let Some(pod) = world.pods.get_mut(&name) {
@@ -300,7 +341,7 @@ fn pod_ends(world: &mut World) {
     }
 }
 
-fn container_is_started_again(world: &mut World) {
+pub fn container_is_started_again(world: &mut World) {
     let Some(name) = some_pod(world) else { return };
     world.note(format!("the container of {name} exits"));
     let starts_at_s = world.now_s + 2;

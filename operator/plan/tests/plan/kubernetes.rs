@@ -14,6 +14,9 @@ const EVICTED_AFTER_S: u64 = 8;
 /// Time after which an unreachable Kubernetes node is reported as not ready.
 const NOT_READY_AFTER_S: u64 = 2;
 
+/// A storage class that does not exist. `Revisions::volumes` is the class of second volumes.
+pub const MISSPELT_CLASS: &str = "misspelt";
+
 pub struct Host {
     pub up: bool,
     pub down_since_s: u64,
@@ -26,6 +29,8 @@ pub struct Claim {
     pub terminating: bool,
     pub released: bool,
     pub mark: Option<NodeId>,
+    /// The marked revision, and whether the member has been ready with it.
+    pub revision: Option<(Revision, bool)>,
     pub cluster: Option<String>,
     /// The only Kubernetes node that can mount the volume, if there is one.
     pub pinned: Option<HostName>,
@@ -41,6 +46,7 @@ pub struct Claim {
 pub struct Pod {
     pub uid: Uid,
     pub revision: Revision,
+    pub created_s: u64,
     pub start: Start,
     pub is_sealed: bool,
     /// Whether the Pod has a second volume.
@@ -72,6 +78,8 @@ impl World {
     }
 
     pub fn tick_kubernetes(&mut self) {
+        let (revision, warm) = (self.desired.revision.clone(), self.desired.warm);
+        self.mounts_warm.entry(revision).or_insert(warm.is_some());
         self.end_claims();
         if self.repairs {
             let zones: BTreeSet<_> = self
@@ -162,7 +170,9 @@ impl World {
         if pod.host.is_none() && pod.gone_at_s.is_none() {
             self.schedule(name, pod);
         }
-        if pod.host.is_none() {
+        // The kubelet reports no trouble while it waits for a Secret.
+        let lacks_secret = self.lacks_secret.contains(&pod.revision) && pod.restarts == 0;
+        if pod.host.is_none() || (lacks_secret && !pod.running) {
             return;
         }
         let now_s = self.now_s;
@@ -174,8 +184,9 @@ impl World {
                     pod.ready_at_s = now_s + 1 + self.rng.below(4);
                 }
                 Err(trouble) => {
+                    let crashes = pod.revision.0.starts_with("bad");
                     // A joining process keeps trying. Any other one exits and is restarted.
-                    pod.restarts += u32::from(pod.start != Start::Join);
+                    pod.restarts += u32::from(pod.start != Start::Join || crashes);
                     pod.trouble = Some(trouble);
                 }
             }
@@ -203,6 +214,15 @@ impl World {
         let warm = self.warm.get(name);
         if pod.warm && warm.is_none_or(|warm| warm.terminating) {
             pod.trouble = Some("its second claim does not exist".to_owned());
+            return;
+        }
+        let is_unbound = pod.warm && warm.is_some_and(|warm| warm.capacity_bytes.is_none());
+        if is_unbound && self.warm_classes[name] == MISSPELT_CLASS {
+            pod.trouble = Some("its storage class does not exist".to_owned());
+            return;
+        }
+        if pod.revision.0.starts_with("huge") {
+            pod.trouble = Some("no Kubernetes node has so much memory".to_owned());
             return;
         }
         let up: Vec<HostName> = self
@@ -257,6 +277,8 @@ impl World {
                 released: claim.released,
                 node: claim.mark,
                 warm: claim.warm_mark,
+                revision: claim.revision.clone().map(|(revision, _)| revision),
+                has_been_ready: claim.revision.as_ref().is_some_and(|(_, ready)| *ready),
                 is_superseded: claim.pool != self.pool,
                 host: claim.pinned.clone(),
             };
@@ -265,11 +287,22 @@ impl World {
         seen.collect()
     }
 
+    pub fn warm_seen(&self) -> BTreeMap<MemberName, plan::WarmClaim> {
+        let mut seen = self.warm.clone();
+        for (name, warm) in &mut seen {
+            warm.is_superseded = warm.capacity_bytes.is_none()
+                && self.desired.warm.is_some()
+                && self.warm_classes[name] != self.desired.revisions.volumes;
+        }
+        seen
+    }
+
     pub fn pods_seen(&self) -> BTreeMap<MemberName, plan::Pod> {
         let seen = self.pods.iter().map(|(name, pod)| {
             let seen = plan::Pod {
                 uid: pod.uid.clone(),
                 revision: pod.revision.clone(),
+                created_s: pod.created_s,
                 host: pod.host.clone(),
                 terminating: pod.gone_at_s.is_some(),
                 bootstraps: matches!(pod.start, Start::Bootstrap { .. }),

@@ -17,6 +17,7 @@ mod procedures;
 mod restores;
 #[path = "../../../../node/control/tests/controller/rng.rs"]
 mod rng;
+mod rollouts;
 mod scaling;
 mod sites;
 mod world;
@@ -226,6 +227,11 @@ fn simulation_detects_plans_that_ignore_lagging_replicas() {
 #[test]
 fn simulation_detects_plans_that_skip_drains() {
     is_found(WrongPlan::SkipsDrains);
+}
+
+#[test]
+fn simulation_detects_plans_that_restart_two_replicas_together() {
+    is_found(WrongPlan::IgnoresSharedShards);
 }
 
 #[test]

@@ -1,9 +1,12 @@
 //! The simulated operator. Like the real one, it plans from cached reads, reads again before
 //! disruptive steps, and can stop after any step.
 
+use std::collections::BTreeMap;
+
 use carillon_operator_plan::{
-    Canary, Capacity, DesiredState, HostName, MemberName, Members, MoveReason, NodeState,
-    ObservedState, Plan, Preflight, Step, Uid, Volume, WarmClaim, plan, rolled_out,
+    Canary, Capacity, DesiredState, EarlierRevision, HostName, MemberName, Members, MoveReason,
+    NodeState, ObservedState, Plan, Revision, Step, Uid, Volume, WarmClaim, candidate, plan,
+    rolled_out,
 };
 
 use crate::invariants;
@@ -23,12 +26,18 @@ pub fn reconcile(world: &mut World) {
         }
     }
     let planned = decide(&desired, &observed);
+    // A long plan takes no longer than a few short ones.
+    let stops_percent = STOPS_PERCENT.min(50 / planned.steps.len().max(1) as u32);
+    let mut fresh = None;
     for step in planned.steps {
-        if world.rng.chance(STOPS_PERCENT) {
+        if world.rng.chance(stops_percent) {
             return;
         }
         if step.disrupts() && world.wrong_plan != WrongPlan::UsesStaleReads {
-            let fresh = decide(&world.desired, &world.observe());
+            let fresh: &Plan = fresh.get_or_insert_with(|| {
+                world.fresh_reads += 1;
+                decide(&world.desired, &world.observe())
+            });
             if !fresh.steps.contains(&step) {
                 continue;
             }
@@ -45,7 +54,43 @@ pub fn reconcile(world: &mut World) {
         }
     }
     store_rule_members(world);
-    world.desired.rolled_out = rolled_out(&desired, &observed);
+    // The API server rejects the status of an outdated ImCluster.
+    let version = |spec: &DesiredState| DesiredState {
+        places: Default::default(),
+        placement: Default::default(),
+        ..spec.clone()
+    };
+    if version(&desired) == version(&world.desired) {
+        store_rollout(
+            &mut world.desired,
+            &world.mounts_warm,
+            (&desired, &observed),
+        );
+    }
+    if world.wrong_plan == WrongPlan::KeepsNoVerdict {
+        world.desired.revisions.candidate = None;
+    }
+}
+
+/// Writes that part of the status: the verdict, and the specs of the revisions that are still in use.
+pub fn store_rollout(
+    status: &mut DesiredState,
+    mounts_warm: &BTreeMap<Revision, bool>,
+    (desired, observed): (&DesiredState, &ObservedState),
+) {
+    status.rolled_out = rolled_out(desired, observed);
+    status.revisions.candidate = candidate(desired, observed);
+
+    let of_pods = observed.pods.values().map(|pod| &pod.revision);
+    let of_claims = observed.claims.values().flat_map(|claim| &claim.revision);
+    let known = of_claims.chain(status.rolled_out.last());
+    let known = known.filter(|revision| desired.revisions.earlier.contains_key(revision));
+    let used = known.chain(of_pods).chain([&desired.revision]);
+    let with_spec = used.map(|revision| {
+        let has_warm = mounts_warm.get(revision) == Some(&true);
+        (revision.clone(), EarlierRevision { has_warm })
+    });
+    status.revisions.earlier = with_spec.collect();
 }
 
 /// Writes that part of the status. An operator that has stopped after a step does not.
@@ -80,13 +125,20 @@ pub fn execute(
             member,
             volume: Volume::Data,
             bytes,
+            ..
         } => create_volume(world, member, bytes),
         Step::CreateVolume {
             member,
             volume: Volume::Warm,
             bytes,
+            ..
         } => {
+            if !world.warm.contains_key(&member) {
+                let class = desired.revisions.volumes.clone();
+                world.warm_classes.insert(member.clone(), class);
+            }
             let claim = WarmClaim {
+                is_superseded: false,
                 uid: world.uid(),
                 requested_bytes: bytes,
                 capacity_bytes: None,
@@ -147,18 +199,32 @@ pub fn execute(
                 claim.terminating = true;
             }
         }
-        Step::CreatePod { member, start } => {
+        Step::MarkRevision {
+            member,
+            uid,
+            revision,
+            has_been_ready,
+        } => {
+            invariants::rollout::check(world, &member, &revision);
+            if let Some(claim) = claim(world, &member, &uid) {
+                claim.revision = Some((revision, has_been_ready));
+            }
+        }
+        Step::CreatePod {
+            member,
+            start,
+            revision,
+            ..
+        } => {
             if !world.pods.contains_key(&member) {
-                let revision = match desired.preflight {
-                    Preflight::Passed => desired.revision.clone(),
-                    Preflight::Running | Preflight::Failed(_) => world.last_good.clone(),
-                };
+                invariants::rollout::check(world, &member, &revision);
                 let pod = Pod {
                     uid: world.uid(),
+                    warm: *(world.mounts_warm.get(&revision)).unwrap_or(&desired.warm.is_some()),
                     revision,
+                    created_s: world.now_s,
                     start,
                     is_sealed: false,
-                    warm: desired.warm.is_some(),
                     host: None,
                     excluded: excluded_hosts(world, &member, desired, observed),
                     gone_at_s: None,
@@ -207,8 +273,8 @@ pub fn execute(
             clients,
             duration_s,
         } => {
-            let revision = &observed.pods[&member].revision;
-            assert_eq!(revision, &desired.revision, "the canary is not changed");
+            let is_changed = world.reached.contains(&(desired.revision.clone(), member));
+            assert!(is_changed, "the canary is not changed");
             let duration_s = u64::from(duration_s);
             let soak_s = desired.update_strategy.soak_s;
             let ends_in_time = clients.is_empty() || Some(duration_s) <= soak_s;
@@ -270,6 +336,7 @@ fn create_volume(world: &mut World, member: MemberName, bytes: u64) {
         terminating: false,
         released: false,
         mark: None,
+        revision: None,
         cluster: None,
         pinned: None,
         data: None,
@@ -296,6 +363,7 @@ fn delete_pod(world: &mut World, member: &MemberName, uid: &Uid, force: bool) {
         return;
     }
     invariants::quorum::check(world, member);
+    invariants::rollout::check_restart(world, member);
     let stops_s = 1 + world.rng.below(4);
     let now_s = world.now_s;
     if force {

@@ -244,7 +244,7 @@ impl World {
             Step::CreateVolume { member, .. } => {
                 self.create_disk(selection.active, member, selection.replacing);
             }
-            Step::CreatePod { member, start } => {
+            Step::CreatePod { member, start, .. } => {
                 let pod = Pod {
                     uid: Uid(self.name("pod")),
                     bootstraps: start != Start::Join,
@@ -271,6 +271,15 @@ impl World {
                 if let Some(disk) = self.now.disk(&uid) {
                     (disk.claim.node, disk.marks.cluster) = (Some(node), Some(cluster));
                 }
+            }
+            Step::MarkRevision {
+                uid,
+                revision,
+                has_been_ready,
+                ..
+            } => {
+                let claim = &mut self.now.disk(&uid).expect("it was read again").claim;
+                (claim.revision, claim.has_been_ready) = (Some(revision), has_been_ready);
             }
             Step::CompleteRestore {
                 uid,

@@ -154,6 +154,8 @@ impl Site {
         (desired.nodes, desired.replication_factor) = (3, 3);
         // A canary fails for good once a fault has restarted it.
         (desired.warm, desired.update_strategy.soak_s) = (None, None);
+        // So does one whose Kubernetes node fails at the wrong time, and this person never tries again.
+        desired.update_strategy.progress_deadline_s = 3_600;
         desired.was_standby = None;
         Site {
             desired,
@@ -178,6 +180,7 @@ impl Site {
     pub fn delete(&mut self) {
         self.stop();
         (self.status_id, self.desired.was_standby) = (None, None);
+        (self.desired.rolled_out, self.desired.revisions) = Default::default();
     }
 
     fn spec(&self) -> DesiredState {
@@ -429,6 +432,7 @@ impl Sites {
         if seen.cluster.is_ok() || desired.was_standby.is_some() {
             site.desired.was_standby = Some(was_standby(&desired, &seen));
         }
+        operator::store_rollout(&mut site.desired, &BTreeMap::new(), (&desired, &seen));
         site.status_id = seen.replacing.or(seen.existing_cluster_id);
     }
 
@@ -467,6 +471,7 @@ impl Sites {
                     member,
                     volume: Volume::Data,
                     bytes,
+                    revision: states.0.revision.clone(),
                 };
                 operator::execute(&mut set.world, states, create);
             }

@@ -1,7 +1,7 @@
 //! The simulated world: Kubernetes objects, the Carillon cluster, and the spec. One tick is a
 //! second.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use carillon_operator_plan::{
     CanaryClients, DesiredState, HostName, MemberName, ObservedState, Preflight, Replacement,
@@ -15,6 +15,9 @@ use crate::rng::Rng;
 
 /// Maximum age of stale reads, in ticks.
 const STALE_TICKS: usize = 6;
+
+/// `spec.updateStrategy.progressDeadline`.
+pub const DEADLINE_S: u64 = 25;
 
 /// Size of second volumes, if there are any.
 pub const WARM: Size = Size {
@@ -30,6 +33,10 @@ pub enum WrongPlan {
     SkipsDrains,
     /// Disruptive steps run without another read.
     UsesStaleReads,
+    /// The status keeps no verdict.
+    KeepsNoVerdict,
+    /// Members restart together although they share a shard.
+    IgnoresSharedShards,
 }
 
 pub struct World {
@@ -37,8 +44,16 @@ pub struct World {
     pub now_s: u64,
     pub wrong_plan: WrongPlan,
     pub desired: DesiredState,
-    /// The revision of new Pods until the preflight of a later one has passed.
-    pub last_good: Revision,
+    /// Whether the Pods of each revision of the spec so far mount a second volume.
+    pub mounts_warm: BTreeMap<Revision, bool>,
+    /// The revisions that each member has had.
+    pub reached: BTreeSet<(Revision, MemberName)>,
+    /// The revisions whose Pods need a Secret that was deleted.
+    pub lacks_secret: BTreeSet<Revision>,
+    /// The storage class that each claim of a second volume was created with.
+    pub warm_classes: BTreeMap<MemberName, String>,
+    /// The number of requests that the operator has made for fresh reads.
+    pub fresh_reads: u64,
     pub hosts: BTreeMap<HostName, Host>,
     pub claims: BTreeMap<MemberName, Claim>,
     pub warm: BTreeMap<MemberName, WarmClaim>,
@@ -94,6 +109,8 @@ impl World {
                 update_strategy: UpdateStrategy {
                     paused: false,
                     min_ready_s: 2,
+                    progress_deadline_s: DEADLINE_S,
+                    unavailable_max: 1 + (seed % 3) as u32,
                     finalize_after_s: 0,
                     soak_s: rng.chance(30).then_some(12),
                     canary_clients: Some(CanaryClients {
@@ -112,9 +129,14 @@ impl World {
                 unsupported_upgrade: None,
                 tolerated: Default::default(),
                 rolled_out: Vec::new(),
+                revisions: Default::default(),
                 preflight: Preflight::Passed,
             },
-            last_good: Revision("good-0".to_owned()),
+            mounts_warm: BTreeMap::new(),
+            reached: BTreeSet::new(),
+            lacks_secret: BTreeSet::new(),
+            warm_classes: BTreeMap::new(),
+            fresh_reads: 0,
             hosts: hosts.collect(),
             claims: BTreeMap::new(),
             warm: BTreeMap::new(),
@@ -137,11 +159,6 @@ impl World {
         self.now_s += 1;
         self.tick_kubernetes();
         self.tick_cluster();
-        let revision = &self.desired.revision;
-        let mut ready = self.pods.values().filter(|pod| pod.ready_since_s.is_some());
-        if ready.any(|pod| pod.revision == *revision) {
-            self.last_good = revision.clone();
-        }
         let seen = (self.desired.clone(), self.observe());
         self.history.push_front(seen);
         self.history.truncate(STALE_TICKS);
@@ -173,7 +190,7 @@ impl World {
             other_cluster: None,
             inactive: Default::default(),
             claims: self.claims_seen(),
-            warm: self.warm.clone(),
+            warm: self.warm_seen(),
             pods: self.pods_seen(),
             hosts: self.hosts_seen(),
             cluster,

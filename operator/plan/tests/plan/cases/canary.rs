@@ -2,10 +2,10 @@
 
 use carillon_operator_plan::{
     BlockerKind, Canary, CanaryClients, DesiredState, NodeId, NodeState, ObservedState, Revision,
-    Step, plan, rolled_out,
+    Step, rolled_out,
 };
 
-use super::{NOW_S, desired, is_blocked_by, member, observed, of, pod_of, set_state};
+use super::{NOW_S, desired, is_blocked_by, member, observed, of, plan, pod_of, set_state};
 
 fn clients() -> CanaryClients {
     CanaryClients {

@@ -61,10 +61,7 @@ fn unmarked_volumes_of_later_members_create_no_cluster() {
     for claim in seen.claims.values_mut() {
         claim.node = None;
     }
-    let starts = [0, 2, 3].map(|index| Step::CreatePod {
-        member: member(index),
-        start: Start::Join,
-    });
+    let starts = [0, 2, 3].map(super::create_pod);
     assert_eq!(plan(&desired(3), &seen).steps, starts);
 }
 
@@ -80,9 +77,6 @@ fn reattached_volumes_start_with_their_own_ids_and_get_their_marks() {
     assert!(steps.len() == 3 && steps.iter().all(is_mark), "{steps:?}");
     (seen.cluster, seen.existing_cluster_id) = (Err("no member answers".to_owned()), None);
     seen.pods.clear();
-    let starts = [0, 1, 2].map(|index| Step::CreatePod {
-        member: member(index),
-        start: Start::Join,
-    });
+    let starts = [0, 1, 2].map(super::create_pod);
     assert_eq!(plan(&desired(3), &seen).steps, starts);
 }

@@ -1,10 +1,10 @@
 //! A spec that contradicts the data.
 
 use carillon_operator_plan::{
-    BlockerKind, DesiredState, Mismatch, NodeId, ObservedState, Revision, Role, plan,
+    BlockerKind, DesiredState, Mismatch, NodeId, ObservedState, Revision, Role,
 };
 
-use super::{desired, is_blocked_by, observed, pod_of};
+use super::{desired, is_blocked_by, observed, plan, pod_of};
 
 /// The first member reports the mismatch, and this one runs an older spec.
 fn with(mismatch: fn(String) -> Mismatch, outdated: Option<u32>) -> ObservedState {

@@ -2,10 +2,10 @@
 
 use carillon_operator_plan::{
     BlockerKind, ClusterRole, DesiredState, ObservedState, Preflight, Promotion, Role, RoleChange,
-    Step, plan, was_standby,
+    Step, was_standby,
 };
 
-use super::{desired, is_blocked_by, observed};
+use super::{desired, is_blocked_by, observed, plan};
 
 fn asking(role: Role, nodes: u32) -> DesiredState {
     DesiredState {

@@ -2,10 +2,10 @@
 
 use carillon_operator_plan::{
     BlockerKind, Claim, DesiredState, Disk, HostName, NodeId, NodeState, ObservedState, Pod,
-    Revision, Size, Start, Step, Uid, Volume, WarmClaim, plan,
+    Revision, Size, Step, Uid, Volume, WarmClaim,
 };
 
-use super::{claim, deleted, desired, is_blocked_by, member, observed, of, pod, pod_of};
+use super::{claim, deleted, desired, is_blocked_by, member, observed, of, plan, pod, pod_of};
 
 #[test]
 fn volumes_expand_while_the_cluster_is_unreachable() {
@@ -118,10 +118,7 @@ fn empty_volume_of_removed_kubernetes_node_is_replaced() {
     };
     let plan = plan(&desired(4), &seen);
     assert_eq!(deleted(&plan), [&member(3)]);
-    let made = Step::CreatePod {
-        member: member(4),
-        start: Start::Join,
-    };
+    let made = super::create_pod(4);
     assert!(plan.steps.contains(&made), "{plan:?}");
 }
 
@@ -140,11 +137,9 @@ fn lost_member_without_a_mark_is_replaced_and_keeps_its_volume_while_it_has_repl
         member: member(3),
         volume: Volume::Data,
         bytes: 10 << 30,
+        revision: Revision("new".to_owned()),
     };
-    let successor = Step::CreatePod {
-        member: member(3),
-        start: Start::Join,
-    };
+    let successor = super::create_pod(3);
     assert_eq!(plan(&desired(3), &seen).steps, [volume, successor]);
 
     of(&mut seen, 0).replicas = 0;
@@ -179,6 +174,7 @@ fn warm(index: u32) -> WarmClaim {
         requested_bytes: 100 << 30,
         capacity_bytes: Some(100 << 30),
         terminating: false,
+        is_superseded: false,
     }
 }
 
@@ -211,6 +207,7 @@ fn members_get_and_then_require_a_second_volume() {
         member: member(index),
         volume: Volume::Warm,
         bytes: 100 << 30,
+        revision: Revision("new".to_owned()),
     };
     assert_eq!(plan(&desired, &seen).steps, [0, 1, 2].map(create));
     // No Pod is deleted while the second volumes cannot be created: the new Pods could not start.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use carillon_operator_plan::{NodeState, plan};
+use carillon_operator_plan::{NodeState, Verdict, plan};
 
 use crate::world::World;
 
@@ -11,10 +11,12 @@ use crate::world::World;
 const TICKS_MAX: u64 = 2_500;
 /// Number of ticks without a step that counts as convergence.
 const QUIET_TICKS: u64 = 12;
+/// How often a user starts a failed rollout again.
+const RETRIES_MAX: u32 = 1;
 
 pub fn check(world: &mut World) {
     let end = world.now_s + TICKS_MAX;
-    let mut quiet = 0;
+    let (mut quiet, mut retries) = (0, 0);
     while quiet < QUIET_TICKS {
         let planned = plan(&world.desired, &world.observe());
         assert!(
@@ -24,6 +26,18 @@ pub fn check(world: &mut World) {
             world.observe()
         );
         quiet = if planned.is_empty() { quiet + 1 } else { 0 };
+        // A fault may have made a good revision fail. A user tries again.
+        let candidate = world.desired.revisions.candidate.as_ref();
+        if candidate.is_some_and(|one| {
+            one.revision == world.desired.revision
+                && one.volumes == world.desired.revisions.volumes
+                && matches!(one.verdict, Verdict::Failed(_))
+        }) && retries < RETRIES_MAX
+        {
+            retries += 1;
+            world.note("a user runs kubectl carillon restart".to_owned());
+            world.desired.revision.0.push_str("-again");
+        }
         world.tick();
     }
     matches_spec(world);

@@ -27,6 +27,8 @@ pub fn check(world: &mut World) {
     // Recreate it with another number of nodes and of replicas, and an empty status.
     world.is_deleted = false;
     world.status_id = None;
+    (world.desired.rolled_out, world.desired.revisions.candidate) = (Vec::new(), None);
+    world.desired.revisions.earlier.clear();
     world.desired.placement = Default::default();
     world.desired.replication_factor = if world.rng.chance(30) { 1 } else { 3 };
     world.desired.nodes = world.desired.replication_factor + world.rng.below(3) as u32;

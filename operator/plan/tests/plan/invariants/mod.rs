@@ -5,4 +5,5 @@ pub mod data;
 pub mod deletion;
 pub mod membership;
 pub mod quorum;
+pub mod rollout;
 pub mod settings;

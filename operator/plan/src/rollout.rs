@@ -1,0 +1,329 @@
+//! Decides which revision each member has, and whether the spec's revision may reach further members
+//! (decision 0148). The module `rolling_update` does the restarts.
+//!
+//! A *revision* is the hash of the settings of a Pod. The *stable* revision is the last one that all
+//! members have run. If the spec has another one, that is the *candidate*. The first member that gets it
+//! is the *canary*, and the *verdict* says how the candidate has done.
+//!
+//! For example, the canary crashes. The verdict is `Failed`, and the status keeps that. Another member is
+//! evicted, and returns with the stable revision. So does the canary, because it cannot start.
+//!
+//! Invariants:
+//! * A member's claim records its revision before its Pod is deleted for it. Each new Pod has that revision.
+//! * A failed or paused candidate reaches no further member. A pending one reaches only the canary, unless
+//!   members cannot run without it.
+//! * A failed verdict ends only with another candidate, or when all members are ready with this one.
+//! * A member returns to the stable revision only after the status has the failure, and only if that
+//!   revision can read its data.
+
+use crate::desired::{Candidate, DesiredState, Preflight, Verdict};
+use crate::members::{Member, MemberDisposition, Members};
+use crate::mismatches::contradiction;
+use crate::observed::{NodeObservation, ObservedState, Pod, Revision};
+use crate::steps::{BlockerKind, Plan, Step};
+
+/// Number of revisions that the status keeps for rollbacks.
+const ROLLED_OUT_MAX: usize = 4;
+
+/// Minimum number of failed client requests at a member before its revision counts as failed.
+/// Some requests always fail while shards change their leaders.
+const FAILED_REQUESTS_MIN: u64 = 20;
+/// Minimum percentage of failed client requests.
+const FAILED_REQUESTS_PERCENT: u64 = 5;
+
+/// Returns the last revisions that all members have run, oldest first, for the status. A return to
+/// one of them is a rollback. A complete rollback drops the later ones, so they get a canary again.
+pub fn rolled_out(desired: &DesiredState, observed: &ObservedState) -> Vec<Revision> {
+    let mut all = desired.rolled_out.clone();
+    if let Some(common) = common_revision(observed, &Members::of(desired, observed)) {
+        match all.iter().position(|known| known == common) {
+            Some(index) => all.truncate(index + 1),
+            None => all.push(common.clone()),
+        }
+    }
+    all.split_off(all.len().saturating_sub(ROLLED_OUT_MAX))
+}
+
+/// Returns the candidate with its verdict, for the status; `None` if the spec has the stable revision.
+pub fn candidate(desired: &DesiredState, observed: &ObservedState) -> Option<Candidate> {
+    let verdict = Rollout::of(desired, observed, &Members::of(desired, observed)).verdict?;
+    Some(Candidate {
+        revision: desired.revision.clone(),
+        volumes: desired.revisions.volumes.clone(),
+        verdict,
+    })
+}
+
+/// The revision that each member has, and has been ready with.
+fn common_revision<'a>(observed: &ObservedState, members: &Members<'a>) -> Option<&'a Revision> {
+    let ready = members.staying().find(|member| member.ready())?;
+    let revision = &ready.pod?.revision;
+    let has_run = |member: &Member<'_>| {
+        member.revision() == Some(revision)
+            && member.pod.is_none_or(|pod| pod.revision == *revision)
+            && (member.ready() || member.has_been_ready())
+    };
+    // A restore in place can be withdrawn. The old cluster then needs its own stable revision.
+    (observed.replacing.is_none() && members.staying().all(has_run)).then_some(revision)
+}
+
+/// The state of the rollout in one plan.
+pub struct Rollout<'a> {
+    desired: &'a DesiredState,
+    observed: &'a ObservedState,
+    members: &'a Members<'a>,
+    /// `None` if there is no candidate.
+    pub verdict: Option<Verdict>,
+    /// The nodes report that the spec contradicts their data.
+    contradiction: Option<String>,
+}
+
+impl<'a> Rollout<'a> {
+    pub fn of(
+        desired: &'a DesiredState,
+        observed: &'a ObservedState,
+        members: &'a Members<'a>,
+    ) -> Rollout<'a> {
+        let mut rollout = Rollout {
+            desired,
+            observed,
+            members,
+            verdict: None,
+            contradiction: contradiction(desired, observed, members),
+        };
+        let stable = common_revision(observed, members).or(desired.stable());
+        if !stable.is_some_and(|stable| desired.matches(stable)) {
+            rollout.verdict = Some(rollout.judge());
+        }
+        rollout
+    }
+
+    /// The members that have the revision of the spec, although their Pod may not have it yet.
+    pub fn changed(&self) -> impl Iterator<Item = &'a Member<'a>> {
+        let is_changed = |member: &&Member<'_>| {
+            let revision = member.revision();
+            revision.is_some_and(|revision| self.desired.matches(revision))
+        };
+        self.members.staying().filter(is_changed)
+    }
+
+    /// Continues the verdict of the status with what the changed members show now.
+    fn judge(&self) -> Verdict {
+        let stored = self.desired.stored_verdict();
+        if let Verdict::Failed(_) = stored {
+            return stored.clone();
+        }
+
+        // The first revision of a cluster has no other one to protect.
+        let is_first = self.desired.stable().is_none()
+            && self.changed().count() == self.members.staying().count();
+        let failure = self.changed().find_map(|member| self.failure(member));
+        if let Some(reason) = failure.filter(|_| !is_first) {
+            return Verdict::Failed(reason);
+        }
+
+        // One good member proves the candidate, so later members do not soak again.
+        let has_soaked = |member: &Member<'_>| {
+            let ready_s = member.ready_s(self.observed);
+            !member.outdated(self.desired) && member.is_serving() && ready_s >= Some(self.soak_s())
+        };
+        if self.contradiction.is_none() && self.changed().any(has_soaked) {
+            return Verdict::Passed;
+        }
+        stored.clone()
+    }
+
+    fn soak_s(&self) -> u64 {
+        let min_ready_s = self.desired.update_strategy.min_ready_s;
+        self.desired.soak_s().unwrap_or(0).max(min_ready_s)
+    }
+
+    /// Returns how a changed member shows that the candidate does not work.
+    pub fn failure(&self, member: &Member<'_>) -> Option<String> {
+        let pod = member.pod.filter(|_| !member.outdated(self.desired))?;
+        let name = &member.name;
+        if member.misses_deadline(self.desired, self.observed) {
+            let trouble = pod.trouble.as_deref().unwrap_or("it is not ready");
+            return Some(format!(
+                "{name} has not started within spec.updateStrategy.progressDeadline: {trouble}"
+            ));
+        }
+
+        // Only a spec with a canary asks for the stricter checks, and a rollback never does.
+        self.desired.soak_s()?;
+        // Until the Pod is ready, the report may be about the process of the previous one.
+        if member.ready() && member.node.is_some_and(fails_its_clients) {
+            return Some(format!(
+                "more than {FAILED_REQUESTS_PERCENT} % of the client requests to {name} fail"
+            ));
+        }
+        let is_canary = *self.desired.stored_verdict() != Verdict::Passed;
+        (is_canary && pod.restarts > 0).then(|| format!("the container of {name} has restarted"))
+    }
+
+    /// Whether the revision of the spec may reach any further member.
+    pub fn may_spread(&self) -> bool {
+        self.desired.preflight == Preflight::Passed
+            && !self.desired.update_strategy.paused
+            && !matches!(self.verdict, Some(Verdict::Failed(_)))
+            && self.contradiction.is_none()
+    }
+
+    pub fn is_pending(&self) -> bool {
+        self.verdict == Some(Verdict::Pending)
+    }
+
+    /// Whether the member may get the revision of the spec now: as the canary, or after it.
+    pub fn admits(&self, member: &Member<'_>) -> bool {
+        // Of several members that were changed together, the first one continues.
+        let is_canary = || {
+            let first = self.changed().min_by_key(|one| one.outdated(self.desired));
+            first.is_none_or(|first| first.name == member.name)
+        };
+        self.may_spread()
+            && member.fits(self.desired, &self.desired.revision)
+            && (!self.is_pending() || is_canary())
+    }
+
+    /// Returns why the members wait for the canary.
+    pub fn canary_blocker(&self) -> Option<(BlockerKind, String)> {
+        if let Some(reason) = &self.contradiction {
+            return Some((BlockerKind::DataMismatch, reason.clone()));
+        }
+        match self.verdict.as_ref()? {
+            Verdict::Passed => None,
+            Verdict::Failed(reason) => Some((
+                BlockerKind::CanaryFailed,
+                format!(
+                    "the rollout has stopped: {reason}. Correct the spec, or try again with \
+                     'kubectl carillon restart {}'",
+                    self.desired.cluster
+                ),
+            )),
+            // Report the limit, not the elapsed time: a changing text would cause a write at each
+            // reconciliation.
+            Verdict::Pending => self.changed().next().map(|canary| {
+                let (name, soak_s) = (&canary.name, self.soak_s());
+                let reason = format!("{name} must be ready for {soak_s} s before others change");
+                (BlockerKind::Soaking, reason)
+            }),
+        }
+    }
+
+    /// The revision of a Pod that the member lacks, or of a new member if there is none.
+    pub fn revision_of_new_pod(&self, member: Option<&Member<'a>>) -> &'a Revision {
+        let (desired, observed) = (self.desired, self.observed);
+        // An earlier spec could create an empty cluster in place of a restored one.
+        if observed.existing_cluster_id.is_none() {
+            return &desired.revision;
+        }
+
+        let fits = |revision: &&Revision| {
+            desired.can_build(revision) && member.is_none_or(|one| one.fits(desired, revision))
+        };
+        let stable = desired.stable().filter(fits);
+        let revision = match member.and_then(Member::revision).filter(fits) {
+            Some(own) if member.is_some_and(|member| self.returns(member)) => stable.or(Some(own)),
+            Some(own) => Some(own),
+            None if self.admits_new_members() => None,
+            // The status has no stable revision after it was lost.
+            None => stable.or_else(|| {
+                let ready = self.members.all.iter().filter(|member| member.ready());
+                ready.filter_map(Member::revision).find(fits)
+            }),
+        };
+        // This operator cannot build the Pods of an earlier one, and the spec is the same.
+        let earlier = revision.filter(|revision| !desired.matches(revision));
+        earlier.unwrap_or(&desired.revision)
+    }
+
+    /// Whether new members start with the revision of the spec.
+    fn admits_new_members(&self) -> bool {
+        // The volumes of the stable revision would have to move again. So a successor is the canary.
+        let moves = self.members.all.iter().any(Member::is_superseded);
+        let is_everywhere = self.changed().count() == self.members.staying().count();
+        self.may_spread() && (!self.is_pending() || moves || is_everywhere)
+    }
+
+    /// Whether a member that is not ready goes back to the stable revision now.
+    pub fn returns(&self, member: &Member<'_>) -> bool {
+        let (desired, observed) = (self.desired, self.observed);
+        if !member.can_return(desired) {
+            return false;
+        }
+        // A Pod that the API server rejects has no deadline, because it does not exist.
+        let is_rejected = matches!(desired.preflight, Preflight::Failed(_));
+        let has_failed = matches!(desired.stored_verdict(), Verdict::Failed(_));
+        if member.pod.is_none() {
+            return !member.has_been_ready() && (has_failed || is_rejected);
+        }
+
+        // The return removes the evidence, so the status must have the failure of the candidate first.
+        let is_candidate = member.revision().is_some_and(|own| desired.matches(own));
+        member.misses_deadline(desired, observed) && (has_failed || !is_candidate)
+    }
+
+    /// Replaces the member's Pod with one of this revision. The first plan records the revision, and
+    /// the next one deletes the Pod. So each plan that sees the Pod missing sees the record, too.
+    pub fn replace_pod(member: &Member<'_>, revision: &Revision, why: &str, plan: &mut Plan) {
+        let Some(pod) = member.pod else { return };
+        match member.claim {
+            Some(claim) if member.revision() != Some(revision) => plan.step(Step::MarkRevision {
+                member: member.name.clone(),
+                uid: claim.uid.clone(),
+                revision: revision.clone(),
+                has_been_ready: false,
+            }),
+            _ => plan.step(Step::DeletePod {
+                member: member.name.clone(),
+                uid: pod.uid.clone(),
+                force: false,
+                why: why.to_owned(),
+            }),
+        }
+    }
+
+    /// Records the revision of each Pod that stays. This also undoes the record for a restart that was
+    /// called off, such as by a pause.
+    pub fn mark_revisions(&self, plan: &mut Plan) {
+        for member in &self.members.all {
+            let stays = |pod: &&Pod| !pod.terminating && !pod.ended && !plan.replaces(&member.name);
+            let (Some(claim), Some(pod)) = (member.claim, member.pod.filter(stays)) else {
+                continue;
+            };
+            let is_marked = claim.revision.as_ref() == Some(&pod.revision)
+                && (claim.has_been_ready || !member.ready());
+            if !is_marked && member.disposition == MemberDisposition::Stays {
+                plan.step(Step::MarkRevision {
+                    member: member.name.clone(),
+                    uid: claim.uid.clone(),
+                    revision: pod.revision.clone(),
+                    has_been_ready: member.ready(),
+                });
+            }
+        }
+    }
+
+    /// Reports a failed candidate, and the members that cannot leave it.
+    pub fn report(&self, plan: &mut Plan) {
+        let Some((BlockerKind::CanaryFailed, mut reason)) = self.canary_blocker() else {
+            return;
+        };
+        let mut stuck = self.changed().filter(|member| {
+            member.misses_deadline(self.desired, self.observed) && !member.can_return(self.desired)
+        });
+        if let Some(member) = stuck.next() {
+            let obstacle = self.desired.revisions.stable_obstacle.as_deref();
+            let why = obstacle.unwrap_or("its second volume may have data");
+            let name = &member.name;
+            reason = format!("{reason}. {name} cannot return to the stable revision: {why}");
+        }
+        plan.blocker(BlockerKind::CanaryFailed, None, reason);
+    }
+}
+
+/// Whether so large a share of the node's client requests has failed that its revision counts as failed.
+fn fails_its_clients(node: &NodeObservation) -> bool {
+    node.requests_failed >= FAILED_REQUESTS_MIN
+        && node.requests_failed * 100 > node.requests * FAILED_REQUESTS_PERCENT
+}
