@@ -24,6 +24,7 @@
 
 mod destination;
 mod overload;
+mod progress;
 mod read;
 mod window;
 
@@ -41,6 +42,7 @@ use hashbrown::{HashMap, HashSet};
 use crate::fanout::batch::LiveRecipients;
 use destination::Destination;
 use overload::Overload;
+use progress::Progress;
 use read::is_for_all;
 pub use read::{Prepared, Read, Recipients, Source};
 pub use window::BatchLatency;
@@ -54,41 +56,6 @@ const CONVERSATIONS_PER_READER: usize = 4;
 const ARRIVAL_MS: i64 = 100;
 /// A full cache of recipients evicts one part in this many.
 const EVICTED_PARTS: usize = 16;
-
-/// How far the dispatched entries of a conversation are accepted, or delivered.
-struct Progress {
-    /// All entries through this one have passed the step.
-    through: Seq,
-    /// For each later entry: the number of its deliveries that have not passed it.
-    outstanding: VecDeque<usize>,
-}
-
-impl Progress {
-    fn new(through: Seq) -> Self {
-        Self {
-            through,
-            outstanding: VecDeque::new(),
-        }
-    }
-
-    /// Counts one delivery of an entry as passed.
-    fn count_item(&mut self, seq: Seq) {
-        let index = seq.0.checked_sub(self.through.0 + 1);
-        if let Some(remaining) = index.and_then(|index| self.outstanding.get_mut(index as usize)) {
-            *remaining = remaining.saturating_sub(1);
-        }
-    }
-
-    /// Returns whether `through` has grown.
-    fn advance(&mut self) -> bool {
-        let before = self.through;
-        while self.outstanding.front() == Some(&0) {
-            self.outstanding.pop_front();
-            self.through.0 += 1;
-        }
-        self.through > before
-    }
-}
 
 struct Conversation {
     shard: ShardId,

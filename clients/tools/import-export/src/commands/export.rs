@@ -9,6 +9,7 @@
 //! stricter one. A user's *posts* are the conversation `posts:<user>`, which followers read. A
 //! *thread* has the replies to one message, its *root*, in a *parent* conversation.
 
+mod description;
 mod source;
 mod threads;
 
@@ -26,17 +27,17 @@ use carillon_client::proto::message::Body;
 use carillon_client::proto::{self as v1, list_conversations_request::Which};
 use carillon_client::{Api, BackendClient, ClientError};
 use carillon_import_export::{
-    Conversation, FilePiece, Item, Kind, Message, Omission, Omissions, Reaction, Table, User,
-    is_upload, posts_id, visit_files, write,
+    Conversation, FilePiece, Item, Message, Omission, Omissions, Reaction, Table, User, is_upload,
+    posts_id, visit_files, write,
 };
 use carillon_proto::errors::Reason;
 use carillon_proto::limits::{PAGE_ENTRIES_MAX, USERS_MAX};
-use carillon_proto::twin;
 use clap::{Args, ValueEnum};
 use futures_util::TryStreamExt as _;
 use indicatif::ProgressBar;
 use serde_json::json;
 
+use self::description::described;
 use self::threads::{Selection, root_of, select};
 use super::files::NO_SUCH_FILE;
 use super::import::INCOMPLETE;
@@ -770,62 +771,5 @@ impl<'a> Export<'a> {
             }
         }
         Ok(())
-    }
-}
-
-/// Converts a conversation to the export's form. The owner becomes the first member.
-fn described(
-    conversation: v1::Conversation,
-    mut members: Vec<v1::Member>,
-    joined_after_ms: BTreeMap<String, i64>,
-) -> Conversation {
-    let kind = twin!(conversation.kind(), v1::ConversationKind => Kind {
-        Direct, Group, Channel, Posts, Room, SupportTeam, Support, Broadcast;
-        Unspecified | Thread => Kind::Group
-    });
-
-    let settings = v1::ConversationUpdate {
-        name: None,
-        avatar_url: Some(conversation.avatar_url).filter(|url| !url.is_empty()),
-        announcement: Some(conversation.announcement).filter(|text| !text.is_empty()),
-        attributes: conversation.attributes,
-        send_permission: conversation.send_permission,
-        add_members_permission: conversation.add_members_permission,
-        history_visibility: conversation.history_visibility,
-        large_group_threshold: Some(conversation.large_group_threshold),
-        join_rule: conversation.join_rule,
-        retention_days: Some(conversation.retention_days),
-        retention_entries: Some(conversation.retention_entries),
-        slow_mode_s: Some(conversation.slow_mode_s).filter(|seconds| *seconds > 0),
-        mention_all_permission: conversation.mention_all_permission,
-        list_members_permission: conversation.list_members_permission,
-        // Unless it is set, it follows `send_permission`, also after the import.
-        reply_permission: if conversation.reply_permission == conversation.send_permission {
-            v1::GroupPermission::Unspecified.into()
-        } else {
-            conversation.reply_permission
-        },
-    };
-
-    // Two stable sorts give the order owner, admins, others. An import may need another member in
-    // the owner's place, and takes the first one, which should be an admin.
-    members.sort_by_key(|member| member.role() != v1::MemberRole::Admin);
-    members.sort_by_key(|member| member.role() != v1::MemberRole::Owner);
-    let admins = members.iter();
-    let admins = admins.filter(|member| member.role() == v1::MemberRole::Admin);
-    let muted = members.iter().filter(|member| member.muted_until_ms > 0);
-    let muted = muted.map(|member| (member.user_id.clone(), member.muted_until_ms));
-    Conversation {
-        id: conversation.conversation_id,
-        kind,
-        name: conversation.name,
-        admins: admins.map(|member| member.user_id.clone()).collect(),
-        muted_until_ms: muted.collect(),
-        banned_until_ms: BTreeMap::new(),
-        joined_after_ms,
-        members: members.into_iter().map(|member| member.user_id).collect(),
-        senders_are_members: false,
-        settings: (kind != Kind::Direct).then(|| Box::new(settings)),
-        is_archived: false,
     }
 }
