@@ -1,7 +1,7 @@
 //! What each kind of conversation allows.
 //!
 //! Only a conversation's info stores its kind, and most commands do not read that record. So each
-//! function takes the least that decides its column: the id, the head, or the kind.
+//! function takes the least that decides its column: the id, the keys, the head, or the kind.
 //!
 //! Replicas must agree on these rules, so a changed cell needs a new cluster version. Code that means
 //! one kind, such as the bans of a room, asks for that kind and not for this table.
@@ -25,10 +25,16 @@ struct Row {
     roles: bool,
     search: bool,
     threads: bool,
-    reactions: bool,
+    annotations: bool,
     all_pin: bool,
     partials: bool,
+    members: bool,
+    receipts: bool,
+    inboxes: bool,
+    catch_up: bool,
+    feeds: bool,
     notifies: bool,
+    strict_retention: bool,
     cold_tier: bool,
 }
 
@@ -37,18 +43,37 @@ struct Row {
 fn row(kind: ConversationKind) -> Row {
     const YES: bool = true;
     const NO: bool = false;
-    let               [roles, search, threads, reactions, all_pin, partials, notifies, cold_tier] = match kind {
-        Direct      => [NO,   NO,     YES,     YES,       YES,     YES,      NO,       YES],
-        Group       => [YES,  YES,    YES,     YES,       NO,      YES,      NO,       YES],
-        Channel     => [YES,  YES,    YES,     YES,       NO,      YES,      YES,      YES],
-        Room        => [YES,  NO,     NO,      YES,       NO,      YES,      NO,       NO],
-        SupportTeam => [YES,  NO,     YES,     YES,       NO,      YES,      NO,       YES],
-        Support     => [NO,   NO,     NO,      YES,       YES,     YES,      NO,       YES],
-        Broadcast   => [NO,   NO,     NO,      NO,        NO,      NO,       YES,      YES],
-        Posts       => [NO,   NO,     YES,     YES,       NO,      NO,       NO,       YES],
-        Thread      => [NO,   NO,     NO,      YES,       NO,      YES,      NO,       YES],
+
+    // What users can do.
+    let                [roles, search, threads, annotations, all_pin, partials, members, receipts] = match kind {
+        Direct      => [NO,    NO,     YES,     YES,         YES,     YES,      YES,     YES],
+        Group       => [YES,   YES,    YES,     YES,         NO,      YES,      YES,     YES],
+        Channel     => [YES,   YES,    YES,     YES,         NO,      YES,      YES,     YES],
+        Room        => [YES,   NO,     NO,      YES,         NO,      YES,      NO,      NO],
+        SupportTeam => [YES,   NO,     YES,     YES,         NO,      YES,      YES,     YES],
+        Support     => [NO,    NO,     NO,      YES,         YES,     YES,      YES,     YES],
+        Broadcast   => [NO,    NO,     NO,      NO,          NO,      NO,       NO,      NO],
+        Posts       => [NO,    NO,     YES,     YES,         NO,      NO,       YES,     YES],
+        Thread      => [NO,    NO,     NO,      YES,         NO,      YES,      YES,     YES],
     };
-    Row { roles, search, threads, reactions, all_pin, partials, notifies, cold_tier }
+
+    // Where messages go, and how long they stay.
+    let                [inboxes, catch_up, feeds, notifies, strict_retention, cold_tier] = match kind {
+        Direct      => [YES,     YES,      NO,    NO,       NO,               YES],
+        Group       => [YES,     YES,      NO,    NO,       NO,               YES],
+        Channel     => [YES,     YES,      YES,   YES,      NO,               YES],
+        Room        => [YES,     NO,       NO,    NO,       YES,              NO],
+        SupportTeam => [YES,     YES,      NO,    NO,       NO,               YES],
+        Support     => [YES,     YES,      NO,    NO,       NO,               YES],
+        Broadcast   => [YES,     YES,      NO,    YES,      NO,               YES],
+        Posts       => [NO,      NO,       YES,   NO,       NO,               YES],
+        Thread      => [YES,     YES,      NO,    NO,       NO,               YES],
+    };
+
+    Row {
+        roles, search, threads, annotations, all_pin, partials, members, receipts,
+        inboxes, catch_up, feeds, notifies, strict_retention, cold_tier,
+    }
 }
 
 /// The row as far as an id tells it. Channels, rooms and teams have the ids of groups.
@@ -92,9 +117,8 @@ pub(crate) fn allows_threads(id: &ConversationId, head: &ConversationHead) -> bo
 }
 
 /// Whether its messages can have reactions and pins.
-/// This is the column `reactions`.
 pub(crate) fn allows_annotations(head: &ConversationHead) -> bool {
-    row_of_head(head).reactions
+    row_of_head(head).annotations
 }
 
 /// Whether each member may pin, whatever their role. For a thread, pass its parent.
@@ -107,9 +131,49 @@ pub(crate) fn shows_partials(id: &ConversationId) -> bool {
     row_of_id(id).partials
 }
 
+/// Whether it records who is in it. If not, each user is a visitor unless they are banned.
+#[inline]
+pub(crate) fn has_member_list(head: &ConversationHead) -> bool {
+    row_of_head(head).members
+}
+
+/// Whether it stores how far each member has read.
+pub(crate) fn stores_receipts(head: &ConversationHead) -> bool {
+    row_of_head(head).receipts
+}
+
+/// Whether its messages go to inboxes while it is small. The caller must check the size: a room or
+/// a broadcast is always large, so its messages reach no inbox although its cell says yes.
+#[inline]
+pub(crate) fn fills_inboxes_while_small(id: &ConversationId) -> bool {
+    row_of_id(id).inboxes
+}
+
+/// Whether it indexes its messages while it is large, so that users can catch up on unread ones.
+/// The visitors of a room do not catch up, and posts never count as unread.
+///
+/// `by_keys` is the kind that the keys show: see `ConversationKeys::apparent_kind`.
+#[inline]
+pub(crate) fn allows_catch_up(by_keys: ConversationKind, head: &ConversationHead) -> bool {
+    row(by_keys).catch_up && row_of_head(head).catch_up
+}
+
+/// Whether its messages are in the index from which feeds read. `by_keys` is as in
+/// [`allows_catch_up`].
+#[inline]
+pub(crate) fn is_in_feeds(by_keys: ConversationKind, head: &ConversationHead) -> bool {
+    row_of_head(head).feeds || row(by_keys).feeds
+}
+
 /// Whether all its messages notify by default, also those that are in no inbox.
 pub(crate) fn notifies_all(head: &ConversationHead) -> bool {
     row_of_head(head).notifies
+}
+
+/// Whether entries beyond the retention's number are hidden at once. All kinds have a retention,
+/// but the others show an entry until it is trimmed.
+pub(crate) fn has_strict_retention(head: &ConversationHead) -> bool {
+    row_of_head(head).strict_retention
 }
 
 /// Whether its old messages move to the cold tier.
@@ -121,6 +185,7 @@ pub(crate) fn is_offloaded(head: &ConversationHead) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::keys::ConversationKeys;
 
     #[test]
     fn id_and_head_decide_their_columns_for_each_kind() {
@@ -136,7 +201,9 @@ mod tests {
             (Thread, "thread:42,hikers"),
         ] {
             let id: ConversationId = id.parse().unwrap();
+            let by_keys = ConversationKeys::new(&id).apparent_kind();
             let head = ConversationHead {
+                member_count: 1,
                 is_room: kind == Room,
                 is_broadcast: kind == Broadcast,
                 is_channel: kind == Channel,
@@ -145,9 +212,20 @@ mod tests {
 
             let row = row(kind);
             assert_eq!(allows_threads(&id, &head), row.threads, "{kind:?}");
-            assert_eq!(allows_annotations(&head), row.reactions, "{kind:?}");
+            assert_eq!(allows_annotations(&head), row.annotations, "{kind:?}");
             assert_eq!(all_may_pin(&id), row.all_pin, "{kind:?}");
             assert_eq!(shows_partials(&id), row.partials, "{kind:?}");
+            assert_eq!(has_member_list(&head), row.members, "{kind:?}");
+            assert_eq!(head.find_member(None).is_none(), row.members, "{kind:?}");
+            assert_eq!(stores_receipts(&head), row.receipts, "{kind:?}");
+            assert_eq!(fills_inboxes_while_small(&id), row.inboxes, "{kind:?}");
+            assert_eq!(allows_catch_up(by_keys, &head), row.catch_up, "{kind:?}");
+            assert_eq!(is_in_feeds(by_keys, &head), row.feeds, "{kind:?}");
+            assert_eq!(
+                has_strict_retention(&head),
+                row.strict_retention,
+                "{kind:?}"
+            );
             assert_eq!(notifies_all(&head), row.notifies, "{kind:?}");
             assert_eq!(is_offloaded(&head), row.cold_tier, "{kind:?}");
         }

@@ -22,6 +22,7 @@ use crate::explanation::{
 };
 use crate::ids::{ConversationId, Seq};
 use crate::keys::ConversationKeys;
+use crate::kinds;
 use crate::read::{Reader, may_mention_all, message, offer, outbox_marker, recipients};
 use crate::records::{ConversationHead, MessageRecord};
 use crate::timeline::delivery::{DeliveryInfo, Mentions};
@@ -75,7 +76,7 @@ pub fn explain_in_conversation(view: &impl ReadView, question: &Question) -> Exp
         return explanation;
     }
     // Posts reach no inbox, so the user's shard has no further steps.
-    if conversation.is_posts() {
+    if !kinds::fills_inboxes_while_small(conversation) {
         if record.countable && record.changes().deleted.is_none() {
             steps.push(post(view, question));
         }
@@ -220,7 +221,7 @@ fn way_to_user(
         let step = Step::no(stage, Cause::NotAMember, text).today();
         return (Way::Outside, step);
     };
-    // The user may read, but gets no inbox entry: as a visitor, in a room or broadcast (`is_open`),
+    // The user may read, but gets no inbox entry: as a visitor, in a room or broadcast,
     // as a member of a large group, or after joining later.
     let stored = ConversationKeys::new(conversation).members();
     let stored = stored.get(view, user);
@@ -228,7 +229,7 @@ fn way_to_user(
         let text = format!("Without being a member, {user} may read {conversation}.");
         return (Way::Visit, Step::yes(stage, text).today());
     }
-    if head.is_open() {
+    if !kinds::has_member_list(head) {
         return (Way::Visit, is_recipient());
     }
     if access.member.receives(seq) {

@@ -10,6 +10,7 @@ use carillon_codec::{Decode, Encode};
 
 use crate::ids::{ConversationId, DeviceId, InboxSeq, Seq, TimestampMs, UserId};
 use crate::inbox::conversation_state::{ConversationStateChange, ReadMarker};
+use crate::kinds;
 use crate::timeline::delivery::DeliveryInfo;
 
 /// Delivers an entry to the inboxes of users of one shard.
@@ -39,7 +40,7 @@ impl Deliver {
         self.countable
             && self.delivery_info == *DeliveryInfo::NONE
             && self.leaving.is_empty()
-            && !self.conversation.is_posts()
+            && kinds::fills_inboxes_while_small(&self.conversation)
     }
 }
 

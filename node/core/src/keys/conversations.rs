@@ -16,11 +16,11 @@ use crate::groups::settings::GroupText;
 use crate::ids::{ClientMessageId, ConversationId, MessageId, Seq, TimestampMs, UserId};
 use crate::jobs::timers::Timer;
 use crate::records::{
-    AnnotationRecord, AuthorRecord, ConversationHead, ConversationInfo, DedupRecord,
-    DepartureRecord, EditRecord, InvitationRecord, InviteCodeRecord, JoinRecord, JoinedThread,
-    MemberRecord, MembersMarker, MessageAnnotations, MessageRecord, OffloadedRangeRecord,
-    OutboxRecord, OwnReactions, OwnerRecord, ReaderRecord, Relation, RevisionRecord, SeqBlock,
-    SupportRecord, ThreadRecord, WebhookRecord,
+    AnnotationRecord, AuthorRecord, ConversationHead, ConversationInfo, ConversationKind,
+    DedupRecord, DepartureRecord, EditRecord, InvitationRecord, InviteCodeRecord, JoinRecord,
+    JoinedThread, MemberRecord, MembersMarker, MessageAnnotations, MessageRecord,
+    OffloadedRangeRecord, OutboxRecord, OwnReactions, OwnerRecord, ReaderRecord, Relation,
+    RevisionRecord, SeqBlock, SupportRecord, ThreadRecord, WebhookRecord,
 };
 use crate::slots::{POSTS_PREFIX, THREAD_PREFIX};
 use crate::support::SupportState;
@@ -128,6 +128,18 @@ impl<'a> ConversationKeys<'a> {
     #[inline]
     pub fn is_thread(&self) -> bool {
         self.id.starts_with(THREAD_PREFIX.as_bytes())
+    }
+
+    /// The kind as far as the keys show it: posts, a thread, or else a group.
+    #[inline]
+    pub(crate) fn apparent_kind(&self) -> ConversationKind {
+        if self.is_posts() {
+            ConversationKind::Posts
+        } else if self.is_thread() {
+            ConversationKind::Thread
+        } else {
+            ConversationKind::Group
+        }
     }
 
     /// All reactions of each member to a message. They are [`REACTION`] keys with an empty reaction.

@@ -19,6 +19,7 @@ use crate::error::CommandError;
 use crate::groups::read::large_groups::all_groups;
 use crate::ids::{ConversationId, MessageId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
+use crate::kinds;
 use crate::read::{Reader, VisibleTimeline, message};
 use crate::records::{ConversationHead, MessageRecord, SeqBlock};
 use crate::view::ReadView;
@@ -148,14 +149,17 @@ pub fn feed(view: &impl ReadView, sources: &[ConversationId], query: &FeedQuery<
     // Find the ids of the newest messages: in the indexes first, and then in the other large groups.
     let mut groups = Vec::new();
     for (index, id) in sources.iter().enumerate() {
-        let head = ConversationKeys::new(id).head().get(view);
+        let keys = ConversationKeys::new(id);
+        let head = keys.head().get(view);
         let Some(head) = head.filter(|head| head.last_message_id >= newest.floor) else {
             continue;
         };
         // Without `channels_only`, a channel counts like any group: only with the messages that are
         // in no inbox. Rooms have no bitmaps of these.
         let is_indexed = id.is_posts() || (query.channels_only && head.is_channel);
-        if !is_indexed && (query.channels_only || head.is_room) {
+        if !is_indexed
+            && (query.channels_only || !kinds::allows_catch_up(keys.apparent_kind(), &head))
+        {
             continue;
         }
         match Source::of(view, id, head, query) {

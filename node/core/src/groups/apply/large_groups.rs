@@ -66,8 +66,7 @@ pub(crate) fn index(
 ) {
     let seq = head.last_seq;
 
-    // Rooms need no index, because visitors do not catch up on missed messages.
-    if !message.countable || head.is_room {
+    if !message.countable {
         return;
     }
     let block = SeqBlock::of(seq);

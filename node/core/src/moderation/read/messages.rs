@@ -18,6 +18,7 @@ use bytes::Bytes;
 
 use crate::ids::{ConversationId, Seq, SlotRange, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
+use crate::kinds;
 use crate::page::Page;
 use crate::read::{
     PageQuery, TimelinePage, VisibleTimeline, active_conversations, message, outbox_marker,
@@ -81,11 +82,11 @@ pub fn conversations_without_row(
                         .get(view, user)
                         .is_some_and(|it| !it.has_left))
         };
-        // The cases of the module's list, in which writing leaves no row. `is_open` means a room or
-        // a broadcast, and the outbox marker exists while entries are undelivered.
+        // The cases of the module's list, in which writing leaves no row. The outbox marker exists
+        // while entries are undelivered.
         if may_write
             && is_active
-            && (head.is_open()
+            && (!kinds::has_member_list(&head)
                 || conversation.author().as_ref() == Some(user)
                 || ((conversation.is_thread() || conversation.is_posts())
                     && head.may_have_writer(user))

@@ -17,6 +17,7 @@ use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, Slot};
 use crate::jobs::{Due, DueJob, Job, Priority};
 use crate::keys::{ConversationKeys, SlotKeys};
+use crate::kinds;
 use crate::notifications::read::sources::may_mention_all;
 use crate::notifications::{Announcement, JobStep, NewMessages};
 use crate::records::{ConversationHead, MembersMarker, MessageRecord};
@@ -60,9 +61,8 @@ pub(crate) fn announce_message(
 ) {
     // Only an import sets `reads`, with which its messages count as read.
     let is_imported = message.reads.is_some();
-    // Without a delay, the cluster sends no notifications. Rooms and broadcasts (`is_open`) have no
-    // members to tell.
-    if cx.batch.push_delay_ms.is_none() || head.is_open() || is_imported {
+    // Without a delay, the cluster sends no notifications.
+    if cx.batch.push_delay_ms.is_none() || !kinds::has_member_list(head) || is_imported {
         return;
     }
     let (conversation, seq) = (keys.conversation(), head.last_seq);

@@ -11,6 +11,7 @@ use crate::apply::ApplyContext;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::jobs::timers::Timer;
 use crate::keys::ConversationKeys;
+use crate::kinds;
 use crate::records::ConversationHead;
 use crate::timeline::delivery::Mentions;
 use crate::version::ClusterVersion;
@@ -25,8 +26,7 @@ pub(crate) fn access_changed(
     head: &mut ConversationHead,
     user: Option<&UserId>,
 ) {
-    // Open conversations are rooms and broadcasts, which record no users.
-    if cx.cluster_version() >= ClusterVersion::V2 && !head.is_open() {
+    if cx.cluster_version() >= ClusterVersion::V2 && kinds::has_member_list(head) {
         // Each reply that goes to a node with watchers, streams that show the thread, has this
         // number. A node that sees a new one checks their access again.
         head.access_epoch = head.access_epoch.wrapping_add(1);

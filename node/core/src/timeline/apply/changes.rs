@@ -32,6 +32,7 @@ use crate::groups::permissions::{Action, allows};
 use crate::groups::settings::{HistoryVisibility, Role};
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, EntryClass};
+use crate::kinds;
 use crate::notifications::apply::jobs;
 use crate::read::Reader;
 use crate::records::{
@@ -174,8 +175,8 @@ fn append_change_message(
     // Inboxes must stop counting a deleted message as unread. A message that a large group has
     // indexed is in no inbox, so a job updates the members' notifications of it instead.
     let is_in_inboxes =
-        is_deleted && !large_groups::unindex(view, cx, &keys, seq) && !head.is_open();
-    if is_deleted && !is_in_inboxes && !head.is_open() {
+        is_deleted && !large_groups::unindex(view, cx, &keys, seq) && kinds::has_member_list(head);
+    if is_deleted && !is_in_inboxes && kinds::has_member_list(head) {
         jobs::announce_removal(view, cx, &conversation, (seq, seq));
     }
 

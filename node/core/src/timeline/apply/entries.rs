@@ -25,6 +25,7 @@ use crate::groups::settings::{GroupRules, Retention, Role};
 use crate::ids::{ClientMessageId, ConversationId, MessageId, Seq, TimestampMs, UserId};
 use crate::jobs::timers::Expiry;
 use crate::keys::{ConversationKeys, EntryClass, SlotKeys};
+use crate::kinds;
 use crate::read::Reader;
 use crate::records::{
     ChangedMessage, ConversationHead, ConversationInfo, ConversationKind, Expires, LastMessage,
@@ -130,15 +131,14 @@ pub(crate) fn append(
     mark_active(view, keys, head, now.max(at));
     offloading::note_entry(view, keys, head, at);
 
-    if countable && is_in_feeds(keys, head) {
+    if countable && kinds::is_in_feeds(keys.apparent_kind(), head) {
         // Feeds sort by id. An imported post gets one from its original time, or it would seem new.
         let imported = imported_post_id(keys, seq, &message);
         let imported = imported.filter(|_| cx.cluster_version() >= ClusterVersion::V2);
         let id = imported.unwrap_or(message_id);
         view.put(&keys.feed_messages().key((id, seq)), b"");
     }
-    // Posts never count as unread, and notify no user.
-    if head.is_large && !keys.is_posts() {
+    if head.is_large && kinds::allows_catch_up(keys.apparent_kind(), head) {
         large_groups::index(view, cx, keys, head, &message);
     }
     if head.rules.retention != Retention::default() {
@@ -209,11 +209,6 @@ pub(crate) fn mark_active(
     }
 }
 
-#[inline]
-fn is_in_feeds(keys: &ConversationKeys<'_>, head: &ConversationHead) -> bool {
-    head.is_channel || keys.is_posts()
-}
-
 /// The id by which feeds sort an imported post; none for all other messages.
 fn imported_post_id(
     keys: &ConversationKeys<'_>,
@@ -232,7 +227,7 @@ pub(crate) fn remove_from_feeds(
     head: &ConversationHead,
     (seq, message): (Seq, &MessageRecord),
 ) {
-    if is_in_feeds(keys, head) {
+    if kinds::is_in_feeds(keys.apparent_kind(), head) {
         // An imported post is under either id, depending on the cluster version at its import.
         view.delete(&keys.feed_messages().key((message.message_id, seq)));
         if let Some(id) = imported_post_id(keys, seq, message) {

@@ -20,6 +20,7 @@ use crate::groups::apply::large_groups;
 use crate::ids::{Seq, UserId};
 use crate::jobs::timers::Expiry;
 use crate::keys::ConversationKeys;
+use crate::kinds;
 use crate::records::{ConversationHead, Expires, ReaderRecord, SeqBlock};
 use crate::reply::MessagesHidden;
 use crate::threads::apply::triggers as thread_triggers;
@@ -36,8 +37,7 @@ impl Apply for UpdateReceipt {
         let keys = ConversationKeys::new(&conversation);
         let mut head = keys.head().get(view).unwrap_or_default();
         let member = current_member(view, &keys, &head, &user)?;
-        if head.is_open() {
-            // Rooms and broadcasts store no read positions.
+        if !kinds::stores_receipts(&head) {
             return Ok(());
         }
         if seq > head.last_seq {

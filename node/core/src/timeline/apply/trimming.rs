@@ -23,6 +23,7 @@ use crate::groups::apply::large_groups;
 use crate::groups::settings::Retention;
 use crate::ids::{ConversationId, Seq, TimestampMs};
 use crate::keys::{ConversationKeys, EntryClass};
+use crate::kinds;
 use crate::notifications::apply::jobs;
 use crate::records::{ConversationHead, Expires, MessageRecord, SeqBlock};
 use crate::threads::apply::replies::{Thread, is_counted};
@@ -107,9 +108,8 @@ pub(crate) fn trim(
     // The messages of a large group are in no inbox, except those from the time when it was small.
     // That time ended at `resized_seq`.
     let was_in_inboxes = !head.is_large || first < head.resized_seq;
-    // No delivery ends the notifications of such messages, so a job does. Rooms and broadcasts are
-    // open: they have no list of members.
-    if !was_in_inboxes && !head.is_open() {
+    // No delivery ends the notifications of such messages, so a job does.
+    if !was_in_inboxes && kinds::has_member_list(&head) {
         jobs::announce_removal(view, cx, &conversation, (first, through));
     }
     // Each entry needs a sender, so the first trimmed entry lends its own. The content names no

@@ -22,6 +22,7 @@ use crate::groups::permissions::{Action, allows};
 use crate::groups::settings::{JoinRule, Role};
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, SlotKeys};
+use crate::kinds;
 use crate::names::public_group_terms;
 use crate::read::{contact, is_blocked_by, offer, user};
 use crate::records::{ConversationHead, EditRecord, MemberRecord, MessageRecord};
@@ -69,7 +70,7 @@ impl Access {
         match head.rules.retention.entries {
             // A room shows only its last `stored` entries. Older ones may still exist, because an
             // entry is not trimmed while a retry of its send must be recognised.
-            stored @ 1.. if head.is_room => {
+            stored @ 1.. if kinds::has_strict_retention(head) => {
                 start.max(Seq(head.last_seq.0.saturating_sub(stored.into()) + 1))
             }
             _ => start,

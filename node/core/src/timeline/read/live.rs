@@ -5,6 +5,7 @@
 
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::ConversationKeys;
+use crate::kinds;
 use crate::records::MessageRecord;
 use crate::threads::read::recipients as thread_recipients;
 use crate::timeline::annotations::Revision;
@@ -35,7 +36,7 @@ impl<'a> LiveAudience<'a> {
         // Only a user's message is countable. Those of a large group are for no inbox.
         let is_live =
             message.countable && seq > head.imported_through && head.is_for_all_inboxes(seq);
-        let is_live = is_live && !conversation.is_posts();
+        let is_live = is_live && kinds::fills_inboxes_while_small(conversation);
         is_live.then_some(LiveAudience {
             revision: head.revision,
             conversation,

@@ -229,11 +229,6 @@ impl ConversationHead {
         }
     }
 
-    /// Any user can enter, and the users are not recorded.
-    pub fn is_open(&self) -> bool {
-        self.is_room || self.is_broadcast
-    }
-
     /// The membership of a user, from their stored record; none if they are not in the
     /// conversation. In rooms and broadcasts, every user is at least a visitor, unless they were
     /// removed.
@@ -242,7 +237,7 @@ impl ConversationHead {
         match stored {
             _ if self.member_count == 0 => None,
             Some(member) if member.is_current() => Some(member),
-            stored if self.is_open() => MemberRecord::visitor(stored),
+            stored if self.is_room || self.is_broadcast => MemberRecord::visitor(stored),
             _ => None,
         }
     }
