@@ -13,6 +13,7 @@
 
 mod batch;
 mod borrowed;
+mod callers;
 mod numbered;
 
 use bytes::{Bytes, BytesMut};

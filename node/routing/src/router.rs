@@ -710,9 +710,8 @@ impl Router {
     }
 
     /// Waits until the commands that this node has accepted from a user are answered, or have
-    /// failed. Also waits for commands of others that name the user.
+    /// failed. It may also wait for commands that others have sent about the user.
     pub async fn settled(&self, user: &UserId) {
-        let id = user.encoded();
         loop {
             let (waiter, mut settled) = mpsc::channel::<Infallible>(1);
             let lanes = self.lanes.read().clone();
@@ -721,7 +720,7 @@ impl Router {
                 let mut state = lane.state.lock();
                 for operation in state
                     .operations()
-                    .filter(|operation| operation.may_name_user(&id))
+                    .filter(|operation| operation.may_come_from(user))
                 {
                     operation.waiters.push(waiter.clone());
                     is_settled = false;

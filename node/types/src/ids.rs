@@ -355,13 +355,6 @@ fn check_conversation(mut id: &[u8]) -> Result<(), ParseIdError> {
 }
 
 impl UserId {
-    /// The id in the form that commands and records have it in.
-    pub fn encoded(&self) -> Bytes {
-        let mut out = BytesMut::new();
-        self.write(&mut out);
-        out.freeze()
-    }
-
     /// The slot of the user's inbox, conversation rows and cursors.
     #[inline]
     pub fn slot(&self) -> Slot {

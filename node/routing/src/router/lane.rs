@@ -21,8 +21,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_core::command::{SendMessage, TypedCommand as _};
-use carillon_core::ids::{ShardId, Slot};
+use carillon_core::command::{Command, SendMessage, TypedCommand as _};
+use carillon_core::ids::{ShardId, Slot, UserId};
 use carillon_core::reply::Reply;
 use carillon_core::retries::idempotency::Step;
 use carillon_core::retries::numbering::CommandId;
@@ -40,9 +40,6 @@ use crate::versioned::VersionedRequest;
 
 /// Delay before a lane without a known leader asks the next replica.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(25);
-
-/// The ids at the beginning of a command have at most this many bytes.
-const COMMAND_IDS_BYTES_MAX: usize = 1_024;
 
 /// The recipient of an operation's result.
 pub(super) enum Sink {
@@ -128,19 +125,17 @@ impl Operation {
         }
     }
 
-    /// Whether it is a command that may be from or about the user with this encoded id.
+    /// Whether it is a command that this user may have caused: see [`Command::may_come_from`].
     ///
-    /// The lane has only encoded commands, so it searches their first bytes, where each command of a
-    /// user has that id. Other bytes, such as a message's text, can match too. That is harmless:
-    /// `Router::settled` then waits for one more command.
-    pub(super) fn may_name_user(&self, encoded_id: &[u8]) -> bool {
-        match &self.payload {
-            Payload::Command(command) => {
-                let first = &command[..command.len().min(COMMAND_IDS_BYTES_MAX)];
-                let mut parts = first.windows(encoded_id.len());
-                parts.any(|part| part == encoded_id)
+    /// Only a restriction of an account asks this, which is rare. So it decodes the command, and
+    /// sends do not pay for a list of users.
+    pub(super) fn may_come_from(&self, user: &UserId) -> bool {
+        match (&self.payload, self.scope) {
+            // The meta group has other commands, and users cause none of them.
+            (_, OperationScope::Meta) | (Payload::Query(_) | Payload::Deliver(_), _) => false,
+            (Payload::Command(command), _) => {
+                Command::decode(command).is_ok_and(|command| command.may_come_from(user))
             }
-            Payload::Query(_) | Payload::Deliver(_) => false,
         }
     }
 }

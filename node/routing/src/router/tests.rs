@@ -6,8 +6,8 @@ mod resends;
 
 use carillon_api::error::Failure;
 use carillon_control::map::{MergeStep, MetaState};
-use carillon_core::command::NextVersion;
-use carillon_core::ids::SLOTS;
+use carillon_core::command::{Command, DeleteDevice, NextVersion};
+use carillon_core::ids::{DeviceId, SLOTS};
 use carillon_core::merge::MergeId;
 use futures_util::FutureExt as _;
 use rand::rngs::StdRng;
@@ -638,12 +638,21 @@ async fn close_fails_each_operation_once() {
 }
 
 #[tokio::test]
-async fn settled_waits_only_for_commands_that_name_the_user() {
+async fn settled_waits_only_for_commands_of_the_user() {
     let [al, bo] = ["al", "bo"].map(|id| UserId::copied(id).expect("an id"));
-    // The command of a request is its number, so this one contains the encoded id.
-    let of_al = u64::from_be_bytes(*b"\0\0\0\0\0\x02al");
+    // The command of a request is its number, so these commands must have eight bytes.
+    let request = |user: &str, device: &str| {
+        let command = Command::from(DeleteDevice {
+            user: UserId::copied(user).expect("an id"),
+            device: DeviceId::copied(device).expect("an id"),
+        });
+        let bytes: [u8; 8] = command.encoded()[..].try_into().expect("eight bytes");
+        u64::from_be_bytes(bytes)
+    };
+    let of_al = request("al", "tab");
     let fixture = Fixture::new();
-    fixture.submit(1);
+    // A device with the name of a user does not make the command that user's.
+    fixture.submit(request("cyd", "bo"));
     fixture.submit(of_al);
     fixture.router.settled(&bo).await;
     let (fixture, received) = fixture.first_received();
