@@ -9,7 +9,8 @@ help:
 	@echo 'make example NAME=live-room  run an example app: assistant, marketplace, live-room or social'
 	@echo 'make build  build all programs and tests'
 	@echo 'make test   test the rules, the contract and the main promises; TESTS=thread selects by name'
-	@echo 'make test-all  run all tests that need no Kubernetes, optimized; SUITE=rest omits those of make test'
+	@echo 'make test-all  run all tests that need no Kubernetes, optimized; SUITE=simulations for the longest,'
+	@echo '               SUITE=rest for all but these and those of make test'
 	@echo 'make test-clients  test the SDKs, and play their scenarios; SUITE=short for Rust and Node.js'
 	@echo 'make e2e    start Kubernetes on this machine, and run the tests that need it; SUITE=short for some'
 	@echo 'make e2e-gitops  run the example with ten clusters in Git; GITOPS=argocd uses Argo CD'
@@ -57,7 +58,7 @@ test:
 test-all:
 	@scripts/build/install-tools.sh test
 	@scripts/build/dev.sh all
-	@scripts/test/run.sh $(or $(filter rest,$(SUITE)),all) $(TESTS)
+	@scripts/test/run.sh $(or $(filter rest simulations,$(SUITE)),all) $(TESTS)
 
 test-clients:
 	@scripts/build/install-tools.sh clients

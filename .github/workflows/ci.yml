@@ -1,4 +1,4 @@
-# Runs .ci/run for each change.
+# Runs .ci/run and .ci/run simulations for each change.
 # NOT TESTED on GitHub. docs/internals/releasing.md lists what was tested.
 name: ci
 on:
@@ -15,6 +15,11 @@ concurrency:
 
 jobs:
   ci:
+    name: ${{ matrix.suite || 'ci' }}
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: ["", simulations]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     # No test may be skipped, so the job needs Debian's browsers, and root for namespaces and loop devices.
@@ -35,4 +40,4 @@ jobs:
         with:
           go-version-file: tests/release/validate-olm/go.mod
           cache: false
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.suite }}
