@@ -15,8 +15,8 @@ import sys
 from pathlib import Path
 
 MANIFEST = Path("workspace-hack/Cargo.toml")
-# As in scripts/build/dev.sh.
-RUN = ["--package", "carillon-node", "--package", "carillon-cli", "--package", "carillon-bench"]
+# The packages of `make run`. The shell reads them, so that this script also works when it is called directly.
+RUN = subprocess.check_output(["bash", "-c", ". scripts/environment.sh && echo $CARILLON_DEMO"], text=True).split()
 ALL = ["--workspace"]
 # Build scripts and macros have their own copies of dependencies, which can hide a difference in those of
 # the programs. So each section of the manifest compares its own kinds of dependencies.
