@@ -55,7 +55,7 @@ struct Owner<E: LogEntry> {
     shared: Arc<Shared<E>>,
     options: LogOptions,
     writer: Mutex<Option<JoinHandle<()>>>,
-    /// Held during [`LogEngine::rewrite_all`].
+    /// [`LogEngine::rewrite_all`] holds this lock while it runs.
     rewriting: Mutex<()>,
 }
 
@@ -132,7 +132,7 @@ impl<E: LogEntry> LogEngine<E> {
             let Some(group) = groups.remove(&id) else {
                 return Ok(());
             };
-            // Held until the removal is queued, so that no request of this group follows it.
+            // Keep the lock until the removal is queued, so that no request of this group follows it.
             let mut state = group.state.lock();
             state.remove(&shared.counters);
             let request = Request {

@@ -93,8 +93,8 @@ pub struct Peers {
     /// The last durable log batch of this node and of each peer. Handshakes compare them, and so
     /// detect a node that runs on an old copy of its data.
     pub watermarks: Arc<Watermarks>,
-    /// Held while a relay link is replaced or closed. Otherwise the end of an old connection could
-    /// remove the announcements that its successor has brought.
+    /// A task holds this lock while it replaces or closes a relay link. Otherwise the end of an old
+    /// connection could remove the announcements that its successor has brought.
     pub relay_changes: Mutex<()>,
 }
 

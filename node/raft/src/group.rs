@@ -163,9 +163,9 @@ struct Inner {
     requires_snapshot: AtomicBool,
     /// How a leader has contradicted this replica's committed entries, if one has.
     divergence: watch::Sender<Option<String>>,
-    /// Held during a flush, so that only one runs at a time.
+    /// A flush holds this lock, so that only one runs at a time.
     flushing: Mutex<()>,
-    /// Held during a leadership transfer, so that only one runs at a time.
+    /// A leadership transfer holds this lock, so that only one runs at a time.
     transferring: Mutex<()>,
     /// Apart from `tasks`, because a shutdown stops it before the Raft core.
     pacing: AbortHandle,

@@ -74,7 +74,7 @@ pub struct Flusher {
     last: Mutex<Option<LastFlush>>,
     /// Counts the calls of [`Flusher::expire`].
     expired: AtomicU64,
-    /// Held by the one task that flushes to relieve a write stall.
+    /// The one task that flushes to relieve a write stall holds this lock.
     relieving: tokio::sync::Mutex<()>,
     apply_stalls: AtomicU64,
 }

@@ -222,7 +222,7 @@ pub struct Replica {
     queue: Mutex<Queue>,
     /// The highest urgency with which the replica is registered with the batcher.
     armed: Mutex<Option<Urgency>>,
-    /// Held while entries are proposed, so that they keep their order.
+    /// A task holds this lock while it proposes entries, so that they keep their order.
     proposing: tokio::sync::Mutex<()>,
     shared: Shared,
     subscribers: Arc<Subscribers>,

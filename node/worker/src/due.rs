@@ -140,9 +140,9 @@ impl ShardJobs {
             if rest == 0 {
                 break;
             }
-            // Held during the read. All priorities share the set, because a claimed job may change
-            // its priority. Their workers must not remove an ended claim while this scan can still
-            // see its key.
+            // Keep the lock during the read. All priorities share the set, because a claimed job may
+            // change its priority. Their workers must not remove an ended claim while this scan can
+            // still see its key.
             let mut claimed = self.claimed.lock();
             let Some(start @ Wakeup { slot, .. }) =
                 self.take_slot(priority, slots(), now, &mut claimed)

@@ -32,7 +32,7 @@ pub(crate) struct Cluster {
     token: Arc<Mutex<String>>,
     /// Whether the callback must run before the next call.
     needs_token: AtomicBool,
-    /// Held while the callback runs, so that it runs once for many calls.
+    /// A call holds this lock while the callback runs, so that it runs once for many calls.
     renewal: tokio::sync::Mutex<()>,
     /// The calls over the session's connections, or over their own while there is no session.
     api: Mutex<Option<Api>>,

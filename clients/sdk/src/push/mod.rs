@@ -45,7 +45,7 @@ pub(crate) struct PushFiles {
     directory: PathBuf,
     user: String,
     device: String,
-    /// Held during a change. The store's lock keeps other chats out.
+    /// Each change holds this lock. The store's lock keeps other chats out.
     writing: Arc<Mutex<()>>,
 }
 
