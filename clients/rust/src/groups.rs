@@ -137,28 +137,34 @@ impl Groups {
         let Some(group) = self.groups.get_mut(id) else {
             return true;
         };
+
         match page {
             Ok(page) => {
+                // Skip the messages that the application already has.
                 for message in page.messages {
                     if message.seq > group.delivered {
                         group.delivered = message.seq;
                         self.ready.push_back(Event::TimelineMessage(message));
                     }
                 }
+
                 // The page is complete through `covered_to`, so its holes are no gaps.
                 group.delivered = group.delivered.max(page.covered_to);
                 if page.next_page_token.is_empty() {
                     // The user may not see the entries that the last page does not cover.
                     group.delivered = group.delivered.max(gap.through);
                 }
+
                 // A page without progress counts as a failure, so that the next read waits.
                 group.delivered > gap.after
             }
+
             // The user is no longer a member. An inbox entry reports this.
             Err(ClientError::ConversationNotFound(_)) => {
                 self.groups.remove(id);
                 true
             }
+
             // The object store has lost these old messages, so no retry helps. A new `TimelineHead`
             // tells the application of the jump. It gets this error when it lists the earlier
             // messages.
@@ -171,6 +177,7 @@ impl Groups {
                 }));
                 true
             }
+
             Err(error) => {
                 tracing::debug!(%error, conversation = id, "cannot read group timeline; will retry");
                 self.failed.clone_from(&gap.group);

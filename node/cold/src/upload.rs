@@ -74,6 +74,7 @@ impl ColdTier {
             range_entries_min: MESSAGE_RANGE_ENTRIES_MIN,
             webhooks_enabled,
         };
+
         let (mut offloaded, mut after) = (0, Seq(0));
         loop {
             // Each pass builds one segment. The lock keeps only one in memory on this node.
@@ -94,6 +95,7 @@ impl ColdTier {
             if ranges.is_empty() {
                 return Ok(offloaded);
             }
+
             let due: u64 = ranges.iter().map(messages_of).sum();
             let gathered = BTreeMap::from([(conversation.clone(), ranges)]);
             let moved = self.upload_and_offload(reader, gathered, router).await?;
@@ -103,6 +105,7 @@ impl ColdTier {
                 moved > 0 || due == 0,
                 "the shard has accepted none of the ranges"
             );
+
             offloaded += moved;
             drop(upload_lock);
             after = through;

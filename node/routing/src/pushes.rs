@@ -267,6 +267,8 @@ pub enum Push<'a> {
 
 impl Push<'_> {
     fn write(self, buffer: &mut BytesMut) {
+        // The module's header has the format. The last part of a push needs no length or count,
+        // because it ends with the frame.
         match self {
             Push::Inbox {
                 kind,
@@ -276,6 +278,7 @@ impl Push<'_> {
                 buffer.put_u8(kind as u8);
                 buffer.put_u32_le(subject.len() as u32);
                 buffer.put_slice(subject);
+
                 for target in targets {
                     put_id(buffer, target.user);
                     buffer.put_u64_le(target.inbox_seq);
@@ -283,6 +286,7 @@ impl Push<'_> {
                     buffer.put_u32_le(target.mentions);
                 }
             }
+
             Push::Timeline(update) => write_timeline_update(buffer, update),
             Push::Revision(update) => {
                 buffer.put_u8(REVISION);
@@ -290,6 +294,7 @@ impl Push<'_> {
                 buffer.put_u64_le(update.revision.0);
                 buffer.put_slice(update.reactor.as_ref().map_or(b"", UserId::as_bytes));
             }
+
             Push::Live(live) => {
                 buffer.put_u8(LIVE);
                 put_id(buffer, live.conversation.as_bytes());
@@ -300,6 +305,7 @@ impl Push<'_> {
                     put_id(buffer, user.as_bytes());
                 }
             }
+
             Push::Feed(topic) => {
                 buffer.put_u8(match topic {
                     FeedTopic::User(_) => FEED,
@@ -311,6 +317,7 @@ impl Push<'_> {
                 buffer.put_u8(PRESENCE);
                 buffer.put_slice(user);
             }
+
             Push::Position(shard, position) => {
                 buffer.put_u8(POSITION);
                 buffer.put_u32_le(shard.0);

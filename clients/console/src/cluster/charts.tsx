@@ -171,22 +171,28 @@ function Chart({ metric, history }: { metric: Metric; history: GetMetricHistoryR
 /** The options of a metric's chart. `onPoint` gets the index of the point under the pointer. */
 function optionsOf(metric: Metric, width: number, onPoint: (index?: number | null) => void): uPlot.Options {
   const axis = { stroke: colourOf("muted"), font: "11px system-ui", ticks: { show: false } };
+
   return {
     width,
     height: HEIGHT_PX,
     padding: [8, 18, 0, 0],
     legend: { show: false },
+
     // The charts share their pointer, so all captions show the same time.
     cursor: { y: false, drag: { x: false }, sync: { key: "metrics", scales: ["x", null] } },
     hooks: { setCursor: [({ cursor }) => onPoint(cursor.idx)] },
+
     scales: {
       x: {
+        // Show at least the minimum period, so that the first few points do not fill the chart.
         range: (_, first, last) =>
           last ? [Math.min(first, last - PERIOD_S_MIN), last] : [now() / 1_000 - PERIOD_S_MIN, now() / 1_000],
       },
       // 15 % of free space above the line. A series of zeros gets the range 0 to 1.
       y: { range: (_, __, highest) => [0, highest * 1.15 || 1] },
     },
+
+    // The time axis, then the value axis.
     axes: [
       {
         ...axis,
@@ -205,6 +211,7 @@ function optionsOf(metric: Metric, width: number, onPoint: (index?: number | nul
         values: (_, all) => all.map(metric.format),
       },
     ],
+
     series: [
       // uPlot's first series is the time, so the data of series `at` is at `at + 1`.
       {},

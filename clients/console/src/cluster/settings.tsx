@@ -57,6 +57,7 @@ export const useSettings = () => useCall("Admin.GetClusterSettings", {}, { live:
 
 export function Settings() {
   const query = useSettings();
+
   return (
     <Loaded query={query}>
       {({ settings = {} }) => (
@@ -92,6 +93,7 @@ export function Settings() {
               ]}
             />
           </Card>
+
           {settings.rules && (
             <Card title="Placement rules">
               <Table

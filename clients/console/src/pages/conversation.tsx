@@ -253,6 +253,7 @@ function Members({ id, pages }: { id: string; pages: InspectConversationResponse
 function MemberActions({ id, group, member }: { id: string; group: Conversation; member: Member }) {
   const { user_id: member_id } = member;
   const method = "Moderation.ModerateGroup";
+
   return (
     <div className="row end quiet">
       {member.role !== "MEMBER_ROLE_OWNER" && (
@@ -265,6 +266,7 @@ function MemberActions({ id, group, member }: { id: string; group: Conversation;
           <p>The present owner becomes an admin.</p>
         </Action>
       )}
+
       {isMuted(member) ? (
         <Action
           method={method}
@@ -285,6 +287,7 @@ function MemberActions({ id, group, member }: { id: string; group: Conversation;
           <Choice label="For" name="period" options={PERIODS} />
         </Action>
       )}
+
       <Action
         method={method}
         request={({ period }) => ({
@@ -301,6 +304,7 @@ function MemberActions({ id, group, member }: { id: string; group: Conversation;
             owner, select “Make owner” first. A large group requires that.
           </Notice>
         )}
+
         {group.kind === "CONVERSATION_KIND_ROOM" ? (
           <p>The user is banned from the room until its owner or an admin lifts the ban.</p>
         ) : (

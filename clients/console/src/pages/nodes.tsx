@@ -53,6 +53,7 @@ function MapView() {
   const unmet = useCluster().data?.placement?.unmet ?? [];
   // After a failed call, the old moves may have ended, so none are shown.
   const running = (!moves.error && moves.data) || undefined;
+
   return (
     <Loaded query={nodes}>
       {({ nodes: list = NONE }) => (
@@ -68,8 +69,10 @@ function MapView() {
               )}
             </Loaded>
           </Card>
+
           <Notices tone="warning" texts={unmet.map(goal => goal.reason ?? "")} />
           <Moves list={running} />
+
           <Card title="Nodes">
             <Table
               label="Nodes"
@@ -80,6 +83,8 @@ function MapView() {
               columns={[
                 { title: "Node", cell: node => <NodeLink id={node.node_id} />, sort: node => node.node_id },
                 { title: "State", cell: node => <NodeBadge node={node} /> },
+
+                // The zone has a column only if a node has one, and the release only if they differ.
                 list.some(node => node.zone) && {
                   title: "Zone",
                   cell: node => node.zone,
@@ -109,6 +114,7 @@ function MapView() {
               ]}
             />
           </Card>
+
           {list.length > 1 && <RoundTrips nodes={list} />}
         </>
       )}

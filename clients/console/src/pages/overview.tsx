@@ -65,6 +65,7 @@ export function OverviewPage() {
   const events = useCall("Admin.ListEvents", {}, { live: true });
   // An old answer proves nothing, so the verdict is then "unknown".
   const isOld = useIsOld(problems);
+
   return (
     <Page
       title="Overview"
@@ -84,6 +85,8 @@ export function OverviewPage() {
                     : !isOld && "Each shard has shown a quorum."}
                 </span>
               </header>
+
+              {/* Causes come before the problems that follow from them. */}
               {problems
                 .toSorted((a, b) => isCause(b) - isCause(a))
                 .map((problem, at) => (
@@ -93,8 +96,10 @@ export function OverviewPage() {
           );
         }}
       </Loaded>
+
       <Loaded query={cluster}>{cluster => <Figures cluster={cluster} />}</Loaded>
       <Charts />
+
       <Card title="Events">
         <Loaded query={events}>
           {({ events = [] }) => (

@@ -190,7 +190,9 @@ impl Engine {
         let (Link::Started(session) | Link::Connected(session)) = self.link else {
             return Ok(());
         };
+
         match event {
+            // The state of the connection.
             Event::HistoryChanged { .. } => self.start_over()?,
             Event::Connected {
                 clock_offset_ms,
@@ -205,6 +207,8 @@ impl Engine {
                 self.cancel_stream_requests();
                 self.connection_lost();
             }
+
+            // The inbox.
             Event::Message(entry)
             | Event::ConversationState(entry)
             | Event::Contact(entry)
@@ -224,6 +228,7 @@ impl Engine {
             }
             Event::LiveMessage(message) => self.apply_live_message(message)?,
             Event::InboxExpired { through, .. } => self.skip_inbox(through),
+
             // A head names the last entry of a conversation whose messages bypass the inbox.
             Event::TimelineHead(head) => {
                 self.apply_head_to_broadcasts(&head.conversation_id, head.last_seq);
@@ -238,9 +243,11 @@ impl Engine {
             } => {
                 self.show_error(&conversation_id, Some(error.into()));
             }
+
             Event::FeedChanged => self.feeds_changed(),
             Event::Presence(presence) => self.people.update_presence(presence),
             Event::Ephemeral(event) => self.apply_ephemeral_event(event),
+
             // Other events need no action. If a room has skipped messages, the position of its next
             // one shows the gap.
             _ => {}

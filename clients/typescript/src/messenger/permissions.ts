@@ -104,6 +104,7 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
   /** Whether the action is open to users. A closed app reserves some for its backend. */
   const can = (action?: Reservable) => !facts.reserved?.some(reserved => reserved === action);
 
+  // Who the user is in this conversation.
   const known = Boolean(conversation);
   // Until the facts arrive, the user counts as a member, so that the composer works offline.
   const isMember = !known || Boolean(member);
@@ -122,15 +123,18 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
     if (!isMember) return conversation?.inviter_id ? "invited" : "not_member";
     if (isBlocked) return "blocked";
     if (mutedUntilMs) return "muted";
+
     const isReader = is("BROADCAST") || (is("POSTS") && conversation?.conversation_id !== `posts:${user}`);
     // The cluster sets `reply_permission` for each kind with threads. So readers can comment on posts.
     const replyRule = isReply ? conversation?.reply_permission : undefined;
     if (replyRule ? !allows(replyRule) : isReader || !allows(conversation?.send_permission))
       return "read_only";
+
     // A reserved kind means that only the backend may begin a conversation of that kind.
     if (!can("SendMessage") || (facts.isNew && !can(conversation?.kind))) return "reserved";
   }
 
+  // The rights that several of the results below depend on.
   const sendDenied = whyNotSend(isThread);
   const send = !sendDenied;
   const mayReply =
@@ -151,6 +155,7 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
     mutedUntilMs,
     mentionAll: send && isGroup && allows(conversation?.mention_all_permission),
     skipSlowMode: isAdmin,
+
     listMembers: listMembers && can("ListMembers"),
     // The response tells who is a member already, so adding needs the permission to list.
     addMembers:
@@ -162,6 +167,7 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
     changeSettings: can("UpdateConversation") && isAdmin && !isThread,
     changeRoles: can("UpdateMember") && isOwner,
     deleteConversation: can("DeleteConversation") && isOwner,
+
     // The participants of a room have no membership to end. The owner of a large group must first transfer
     // the ownership, unless no other member remains.
     leave:
@@ -180,21 +186,25 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
       const isOwnComment = isSent && isOwn && isOnPost;
       const react = can("AddReaction") && can("DeleteReaction") && isSent && mayAnnotate;
       const attributes = Object.keys(content?.attributes ?? {}).map(reservableAttribute);
+
       return {
         reply: isSent && send,
         // A thread outlives its root, so a deleted message that has a thread still takes replies.
         replyInThread: mayReply && (isSent || Boolean(thread)),
         repost: hasThreads && can("SendMessage") && isSent && is("POSTS") && !isThread,
+
         react,
         // A cluster with threads lets users remove their own reactions, also where they may no longer add
         // any.
         unreact: react || (hasThreads && can("DeleteReaction") && isSent),
+
         // A message with a reserved attribute belongs to the backend.
         edit: can("EditMessage") && mayChange && send && attributes.every(can),
         // Admins delete their own messages at any time, and those of members with a lower rank.
         delete:
           can("DeleteMessage") &&
           (mayChange || isOwnComment || (isSent && rank > (isOwn ? 0 : rankOf(roles?.[sender])))),
+
         pin: mayPin && isSent && (rank > 0 || is("DIRECT", "SUPPORT")),
         forward: can("SendMessage") && isSent,
         report: can("CreateReport") && isSent && !isOwn && Boolean(sender),

@@ -311,6 +311,7 @@ export class Leader {
     const { type, data } = event;
     const entry = entryOf(event);
     if (entry) return records => this.#storeInboxEntry(records, entry);
+
     switch (type) {
       case "connected":
         // `true` reads the list now: it is current after one call, however long the catch-up takes.
@@ -324,8 +325,10 @@ export class Leader {
           }
           return true;
         };
+
       case "live_message":
         return records => storeLiveMessage(records, data);
+
       // The cluster has skipped entries, which may have hidden messages. A new epoch makes timelines read
       // theirs again.
       case "inbox_expired":
@@ -335,6 +338,7 @@ export class Leader {
           changes.all = true;
           return data.through > (device.listHead ?? 0);
         };
+
       case "timeline_message":
         return async records => {
           const { conversation_id: id = "", seq = 0, content, sender_id } = data;
@@ -347,6 +351,7 @@ export class Leader {
           if (!isSkipped && (await this.#keepsMessages(records, id))) await storeDelivery(records, data);
           return applyTimelineMessage(records, data, later > 0);
         };
+
       // It tells only a conversation's end. An open timeline then sees a gap, and reads the messages.
       case "timeline_head":
         return async records => {
@@ -357,9 +362,11 @@ export class Leader {
               id,
               history => (history.lastSeq = Math.max(history.lastSeq, last_seq)),
             );
+
           const row = threadRoot(id) ? undefined : await records.row(id);
           return row && last_seq > (row.state?.last_seq ?? 0);
         };
+
       case "messages_updated":
         return records => storeUpdate(records, data);
     }

@@ -140,6 +140,7 @@ pub fn apply_meta(state: &mut MetaState, command: MetaCommand) -> MetaReply {
 
 fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaCommandError> {
     match command {
+        // The cluster, its nodes and its settings.
         MetaCommand::CreateCluster(command) => execute(state, command, create_cluster),
         MetaCommand::UpdateNode(command) => execute(state, command, registry::update),
         MetaCommand::JoinNode(command) => execute(state, command, registry::join),
@@ -154,6 +155,8 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
             execute(state, command, registry::record_reachability)
         }
         MetaCommand::RemoveNode(command) => execute(state, command, registry::remove),
+
+        // The placement of leaders and replicas.
         MetaCommand::SetPreferredLeaders(command) => {
             execute(state, command, moves::set_preferred_leaders)
         }
@@ -167,6 +170,8 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::CancelMove(command) => execute(state, command, moves::cancel),
         MetaCommand::FinishMove(command) => execute(state, command, moves::finish),
         MetaCommand::FinishMoveCancel(command) => execute(state, command, moves::finish_cancel),
+
+        // Splits and merges.
         MetaCommand::StartSplit(command) => execute(state, command, splits::start),
         MetaCommand::FinishSplit(command) => execute(state, command, splits::finish),
         MetaCommand::StartMerge(command) => execute(state, command, merges::start),
@@ -175,6 +180,8 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::CancelMerge(command) => execute(state, command, merges::cancel),
         MetaCommand::FinishMergeCancel(command) => execute(state, command, merges::finish_cancel),
         MetaCommand::FinishMerge(command) => execute(state, command, merges::finish),
+
+        // Recovery after a loss of data.
         MetaCommand::RecoverShard(command) => execute(state, command, recovery::recover),
         MetaCommand::FinishRecovery(command) => execute(state, command, recovery::finish),
         MetaCommand::RecordRewind(command) => execute(state, command, recovery::record_rewind),
@@ -182,6 +189,8 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
             execute(state, command, recovery::advance_reference_rebuild)
         }
         MetaCommand::FinishLedgerStep(command) => execute(state, command, ledger::finish_step),
+
+        // The cluster's role: primary or standby.
         MetaCommand::UpdateStandby(command) => {
             execute(state, command, cluster_role::update_standby)
         }
@@ -194,6 +203,7 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
             execute(state, command, cluster_role::update_demotion)
         }
         MetaCommand::RecordClaim(command) => execute(state, command, cluster_role::record_claim),
+
         MetaCommand::FinalizeUpgrade(command) => execute(state, command, finalize_upgrade),
         MetaCommand::WithActor(command) => apply_with_actor(state, command),
     }

@@ -254,11 +254,15 @@ impl Sessions for Live {
                     }
                 }
             }
+
+            // A real inbox entry, for the streams of its users.
             Push::Inbox {
                 kind,
                 subject,
                 targets,
             } => self.push_entry(kind, subject, targets),
+
+            // All other pushes are for the streams that subscribe to their topic.
             Push::Timeline(update) => self.subscriptions.on_timeline_update(update),
             Push::Revision(update) => self.subscriptions.on_revision(update),
             Push::Live(live) => {

@@ -506,6 +506,7 @@ impl DeliverSink for Sink {
         let Some(fanout) = self.fanout.upgrade() else {
             return;
         };
+
         match result {
             Ok(answer) => {
                 let latency = fanout.batch_latency(self.sent_at);
@@ -519,6 +520,8 @@ impl DeliverSink for Sink {
                     }
                     .send(&fanout);
                 }
+
+                // `start_readers` consumes the guard, so read the state first.
                 let (is_overdue, more) = (state.is_overdue(self.to), state.has_work());
                 fanout.start_readers(state);
                 fanout.advanced.notify_one();
@@ -529,6 +532,7 @@ impl DeliverSink for Sink {
                     fanout.wake.notify_one();
                 }
             }
+
             // The outbox still has the entries, so the next leader delivers them.
             Err(OperationError::ShuttingDown) => {}
             // Some users are in another shard now. `reroute` groups the entries again.
@@ -536,6 +540,7 @@ impl DeliverSink for Sink {
                 fanout.state.lock().moved(self.to);
                 fanout.wake.notify_one();
             }
+
             // The cluster is demoted, and accepts no writes. The batch waits here, since it would
             // block the reads behind it in the router's queue for that shard.
             Err(OperationError::ReadOnly) => {
@@ -546,6 +551,7 @@ impl DeliverSink for Sink {
                     again.send(&fanout);
                 });
             }
+
             // Unexpected: a batch has no deadline, and the router retries it through outages.
             Err(error) => {
                 tracing::error!(shard = self.to.0, %error, "delivery batch failed; will retry");

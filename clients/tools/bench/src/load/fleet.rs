@@ -324,11 +324,13 @@ impl Fleet {
         let slot = &self.slots[user];
         match frame.frame {
             Some(ServerFrameKind::InboxEntry(delivery)) => {
+                // Inbox entries are numbered without gaps, so any other step is a loss or a repeat.
                 let before = slot.inbox_seq.swap(delivery.inbox_seq, Ordering::Relaxed);
                 if delivery.inbox_seq != before + 1 {
                     let entries = delivery.inbox_seq.abs_diff(before + 1);
                     self.listener.missed(user, entries, false);
                 }
+
                 let content = delivery.message.and_then(|message| message.content);
                 if let Some(custom) = content.and_then(Content::into_custom) {
                     self.listener.delivered(user, &custom.data, now_ns);
@@ -339,6 +341,8 @@ impl Fleet {
                     self.listener.delivered(user, &custom.data, now_ns);
                 }
             }
+
+            // Each send ends with one of these two answers.
             Some(ServerFrameKind::SendAck(sent)) => {
                 slot.in_flight.fetch_sub(1, Ordering::Relaxed);
                 self.listener.sent(user, sent.request_id, now_ns);
@@ -351,17 +355,21 @@ impl Fleet {
                         .rate_limited(user, now_ns.saturating_add(wait_ns));
                 }
             }
+
+            // The node has skipped entries and says so. The next entry must not count them again.
             Some(ServerFrameKind::Resync(resync)) => {
                 slot.inbox_seq.store(resync.to_inbox_seq, Ordering::Relaxed);
                 let entries = resync.to_inbox_seq.saturating_sub(resync.after_inbox_seq);
                 self.listener.missed(user, entries, true);
             }
+
             Some(ServerFrameKind::Disconnect(disconnect)) => {
                 return Some(format!(
                     "disconnected ({}): {}",
                     disconnect.reason, disconnect.message
                 ));
             }
+
             Some(
                 ServerFrameKind::Welcome(_)
                 | ServerFrameKind::HeartbeatAck(_)

@@ -106,6 +106,7 @@ pub async fn send(
         None => ClientMessageId::random(),
     };
     let api = api(cluster, &arguments.actor.user)?;
+
     let mut content = text(arguments.text.join(" "));
     for path in &arguments.files {
         content
@@ -114,9 +115,11 @@ pub async fn send(
     }
     content.reply_to_seq = arguments.reply_to.unwrap_or(0);
     content.mentioned_user_ids = arguments.mentions;
+
     if let Some(delay) = arguments.delay {
         return schedule(&api, &conversation, id, content, delay, output).await;
     }
+
     let expiry = arguments.expires_in.map(|after| v1::Expiry {
         // The protocol has whole seconds, so a shorter time becomes 1 s.
         after_seconds: u32::try_from(after.as_secs().max(1)).unwrap_or(u32::MAX),
@@ -132,6 +135,7 @@ pub async fn send(
     };
     let sent = api.call(request).await;
     let sent = sent.with_context(|| format!("cannot send to {conversation}"))?;
+
     let before = if sent.duplicate {
         "; it was already stored"
     } else {
@@ -139,6 +143,7 @@ pub async fn send(
     };
     let (seq, clock) = (sent.seq, format::clock(sent.sent_at_ms));
     let line = format!("stored in {conversation} as message {seq} at {clock}{before}");
+
     let mut value = to_value(&sent);
     // The command may have chosen these IDs.
     value["conversation_id"] = conversation.as_str().into();

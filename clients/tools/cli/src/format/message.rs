@@ -120,6 +120,7 @@ fn attachment(attachment: &v1::Attachment) -> String {
             format!("[{north:.5}, {east:.5}] {}", place.name)
         }
         Some(Kind::Contact(contact)) => format!("[contact {}]", contact.user_id),
+
         Some(Kind::Forwarded(forwarded)) => {
             let messages = forwarded.messages.iter().map(|message| {
                 let said = content_text(message.content.as_ref());
@@ -135,12 +136,14 @@ fn attachment(attachment: &v1::Attachment) -> String {
                 };
                 format!("\n  {}{doubt}: {said}", message.sender_id)
             });
+
             let messages: String = messages.collect();
             format!(
                 "[forwarded] {}{messages}",
                 forwarded.title.replace('\n', " ")
             )
         }
+
         Some(Kind::Repost(repost)) => match repost.original.as_deref() {
             Some(original) => match original.content() {
                 Some(said) => {
@@ -151,11 +154,15 @@ fn attachment(attachment: &v1::Attachment) -> String {
             },
             None => format!("[repost of {} in {}]", repost.seq, repost.conversation_id),
         },
+
+        // This program cannot show these, so it shows the text that the sender has provided.
         Some(Kind::Custom(_) | Kind::Encrypted(_)) | None => match attachment.fallback.as_str() {
             "" => UNKNOWN.to_owned(),
             fallback => format!("[{fallback}]"),
         },
     };
+
+    // Other users wrote these texts, so they must not control the terminal.
     printable(text.trim_end())
 }
 

@@ -192,6 +192,7 @@ async fn warnings(
 /// Each name must be that of the option, and with `_` for `-` that of the protobuf field.
 fn rows(settings: &proto::ClusterSettings) -> [(&'static str, String, &'static str); 14] {
     [
+        // When an unreachable node counts as failed.
         (
             "unavailable-after-s",
             settings.unavailable_after_s.to_string(),
@@ -202,6 +203,7 @@ fn rows(settings: &proto::ClusterSettings) -> [(&'static str, String, &'static s
             settings.lost_after_s.to_string(),
             "an unreachable node is marked as lost after this",
         ),
+        // Repairs and moves of replicas.
         (
             "concurrent-moves-max",
             settings.concurrent_moves_max.to_string(),
@@ -227,6 +229,7 @@ fn rows(settings: &proto::ClusterSettings) -> [(&'static str, String, &'static s
             settings.rebalance.to_string(),
             "replicas move from full nodes to empty ones",
         ),
+        // The size, number and placement of shards.
         (
             "split-size-gib",
             settings.split_size_gib.to_string(),
@@ -260,6 +263,7 @@ fn rows(settings: &proto::ClusterSettings) -> [(&'static str, String, &'static s
             },
             "zones of the shards' leaders, best first",
         ),
+        // Upgrades.
         (
             "finalize-upgrade-after-s",
             settings.finalize_upgrade_after_s.to_string(),
