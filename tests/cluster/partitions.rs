@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_client::{BackendClient, Client, Credentials, Event, text};
+use carillon_client::{AdminClient, BackendClient, Client, Credentials, Event, text};
+use carillon_proto::admin::ListProblemsRequest;
 use carillon_proto::v1;
 use carillon_tests::harness::{Cluster, ClusterOptions, Network, require_simulation};
 use carillon_tests::load::{Load, SOME_MESSAGES};
@@ -104,6 +105,17 @@ fn cut_off_leader() {
                 .find(|shard| [0, leader].contains(&shard.leader_node_id));
             ensure!(stale.is_none(), "node {other} sees {stale:?}");
         }
+        // The isolated node speaks only for itself.
+        let admin = AdminClient::new(&[cluster.node(leader).addresses().client.clone()])?;
+        let own = format!("{:?}", admin.call(ListProblemsRequest {}).await?);
+        ensure!(
+            own.contains(&format!("node {leader} reaches no quorum")),
+            "{own}"
+        );
+        ensure!(
+            !own.contains("recover-") && !own.contains("do not work"),
+            "{own}"
+        );
         heal(cluster, load).await
     });
 }

@@ -437,7 +437,8 @@ async fn one_survivor_recovers_the_cluster_and_fences_the_others() {
         let advice = cluster
             .wait_problem(|problem| problem.kind() == ProblemKind::MetaGroupUnavailable)
             .await?;
-        ensure!(advice.action.contains("recover-cluster"), "{advice:?}");
+        // The survivor cannot tell this from being cut off.
+        ensure!(!advice.action.contains("recover-cluster"), "{advice:?}");
         let admin = AdminClient::new(&[cluster.node(survivor).addresses().client.clone()])?;
         let request = PlanShardRecoveryRequest { shard_id: 0 };
         admin.call(request).await?;

@@ -375,20 +375,43 @@ pub async fn undo_recovery(cluster: &mut Cluster, survivor: u64) -> Result<u64> 
     wait_rebuilt(cluster, survivor).await
 }
 
-/// Waits until `carillon admin recover-cluster` at node 1 prints a text.
-async fn wait_recovery_plan(cluster: &Cluster, expected: &str) -> Result<()> {
+/// Waits until a command of `carillon admin` at node 1 prints a text. Returns all that it printed.
+async fn wait_printed(cluster: &Cluster, command: &[&str], expected: &str) -> Result<String> {
     let program = node_binary()?.with_file_name("carillon");
     let address = cluster.node(1).addresses().client.as_str();
-    let args = ["admin", "recover-cluster", "--endpoint", address].map(Path::new);
+    let args = [&["admin", "--endpoint", address][..], command].concat();
+    let args = Vec::from_iter(args.into_iter().map(Path::new));
     eventually(RESTART_LIMIT, async || {
         let output = tempfile::NamedTempFile::new()?;
         let mut command = Process::start(&program, &args, &[], output.path(), None, None)?;
         command.wait(RESTART_LIMIT).await?;
         let printed = fs::read_to_string(output)?;
         ensure!(printed.contains(expected), "{printed}");
-        Ok(())
+        Ok(printed)
     })
     .await
+}
+
+async fn wait_recovery_plan(cluster: &Cluster, expected: &str) -> Result<()> {
+    wait_printed(cluster, &["recover-cluster"], expected).await?;
+    Ok(())
+}
+
+/// Node 1 is cut off, and is the only endpoint. The commands must believe the other nodes.
+async fn check_majority_is_believed(cluster: &Cluster) -> Result<()> {
+    let status = wait_printed(cluster, &["status"], "is degraded").await?;
+    ensure!(status.contains("Node 1 reaches 1 of 3 nodes"), "{status}");
+    ensure!(status.contains("1 of 1 with a quorum"), "{status}");
+    ensure!(!status.contains("recover-"), "{status}");
+    for command in [
+        &["recover-shard", "0"][..],
+        &["recover-shard", "0", "--unsafe", "--confirm", "meta group"],
+        &["recover-cluster", "--unsafe", "--confirm", "any"],
+    ] {
+        let printed = wait_printed(cluster, command, "(it shows a quorum)").await?;
+        ensure!(printed.contains("no recovery was started"), "{printed}");
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -423,8 +446,15 @@ async fn mistaken_recovery_deletes_nothing_and_can_be_undone() -> Result<()> {
         "these nodes still run, and may have newer data: node 2",
     )
     .await?;
+    check_majority_is_believed(&cluster).await?;
     cluster.pause(2)?;
     cluster.pause(3)?;
+    // Silence proves no loss, so the status reports the outage, and advises no recovery.
+    let status = wait_printed(&cluster, &["status"], "is unavailable").await?;
+    ensure!(
+        status.contains("it may be cut off") && !status.contains("recover-"),
+        "{status}"
+    );
     wait_recovery_plan(&cluster, "shard 1: from node 1, whose copy ends at 2").await?;
     cluster.resume(2)?;
     cluster.resume(3)?;

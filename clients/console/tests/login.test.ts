@@ -83,7 +83,8 @@ test("without a quorum and the provider, an admin signs in and sees the cause", 
   await Promise.all([cluster.kill(2), cluster.kill(3)]);
   const view = /#(\/login\/\S+)/.exec(cluster.command("console"))![1];
   const page = await open(cluster, view);
-  await page.getByRole("heading", { name: "Chat is failing" }).waitFor();
+  await page.getByRole("heading", { name: "This node reaches no quorum" }).waitFor();
+  await page.getByText("It may be cut off while chat works").waitFor();
   expect(page.url()).not.toContain(view);
   for (const name of ["node 2", "node 3"]) {
     await page.getByRole("article").filter({ hasText: "Node down" }).getByRole("link", { name }).waitFor();

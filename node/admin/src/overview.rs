@@ -221,7 +221,9 @@ impl AdminService {
                     .map(|status| status.blockers.clone())
                     .unwrap_or_default()
             }
-            None => vec!["the meta group has no leader; restart its nodes".to_owned()],
+            None => vec![
+                "this node knows no leader of the meta group; see carillon admin status".to_owned(),
+            ],
         };
         Ok(ListMovesResponse {
             moves: moves.collect(),

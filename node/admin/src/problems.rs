@@ -2,7 +2,8 @@
 //! does about it, and what operators can do. Nodes add the problems that only they know.
 //!
 //! Has no state, and [`diagnose`] is pure. Invariant: a node or a shard counts as healthy only if an
-//! answer shows that it is.
+//! answer shows that it is. Silence proves no loss, because this node may be cut off. So an action
+//! names a step that loses data only for a shard whose nodes are marked as lost.
 //!
 //! The inputs are the meta group's state, which says what should exist, and each node's status,
 //! which is `None` without an answer. A lost node is one that is marked as never returning. A
@@ -63,12 +64,20 @@ impl AdminService {
             statuses.insert(leader, status);
         }
         let answered = statuses.values().flatten().count();
-        (diagnose(&meta, &statuses, now()), answered)
+        let me = self.context.cluster.me();
+        (diagnose(me, &meta, &statuses, now()), answered)
     }
 }
 
-fn diagnose(meta: &MetaState, statuses: &Statuses, now: TimestampMs) -> ListProblemsResponse {
+fn diagnose(
+    me: NodeId,
+    meta: &MetaState,
+    statuses: &Statuses,
+    now: TimestampMs,
+) -> ListProblemsResponse {
     let mut diagnosis = Diagnosis {
+        me,
+        is_minority: is_minority(meta, statuses),
         meta,
         statuses,
         problems: Vec::new(),
@@ -132,7 +141,22 @@ fn contest(meta: &MetaState) -> Option<Problem> {
     ))
 }
 
+/// Whether the nodes that do not answer may be the working side of a partition.
+fn is_minority(meta: &MetaState, statuses: &Statuses) -> bool {
+    let nodes = meta.node_states.iter();
+    let nodes = nodes.filter(|(_, state)| **state != NodeState::Lost);
+    let (up, silent): (Vec<_>, Vec<_>) =
+        nodes.partition(|(node, _)| statuses.get(node).is_some_and(Option::is_some));
+    // Of two halves, the one with the meta group is the cluster.
+    up.len() < silent.len()
+        || (up.len() == silent.len() && !quorums(statuses).contains_key(&META_SHARD))
+}
+
 struct Diagnosis<'a> {
+    /// The node whose view this is.
+    me: NodeId,
+    /// This node may be the one that is cut off, so it must not blame the others.
+    is_minority: bool,
     meta: &'a MetaState,
     statuses: &'a Statuses,
     problems: Vec<Problem>,
@@ -388,6 +412,60 @@ impl<'a> Diagnosis<'a> {
         found
     }
 
+    /// What to do about a shard without a quorum, which may be the meta group.
+    fn outage_action(&self, shard: ShardId, has_meta_quorum: bool) -> String {
+        // A recovery of a shard that stopped at a failed entry would stop there again.
+        let has_stopped = |shard: ShardId| {
+            let mut problems = self.problems.iter();
+            problems.any(|of| of.kind() == Kind::ApplyFailed && of.shard_ids == [shard.0])
+        };
+        let is_waiting = |(node, _)| self.has(Kind::ClusterNotStarted, node);
+        let descriptor = self.meta.map.shard(shard);
+        let is_lost = descriptor.is_some_and(|shard| !self.meta.may_have_majority(shard));
+        if shard != META_SHARD && self.answers().any(is_waiting) {
+            "see the problem ClusterNotStarted".to_owned()
+        } else if has_stopped(shard) || (!has_meta_quorum && has_stopped(META_SHARD)) {
+            "see the problem ApplyFailed".to_owned()
+        } else if has_meta_quorum && is_lost {
+            format!(
+                "start the nodes that are marked as lost; if their disks are lost for good, run for each shard: carillon admin recover-shard {shard}"
+            )
+        } else if self.is_minority {
+            self.cut_off_action()
+        } else {
+            "start the nodes that are down, or repair their network; if that is impossible, see the runbook".to_owned()
+        }
+    }
+
+    fn cut_off_action(&self) -> String {
+        format!(
+            "ask another node: if it shows a quorum, repair the network of node {}; if none does, start the nodes that are down, and see the runbook",
+            self.me
+        )
+    }
+
+    /// The problem of a meta group in which this node sees no quorum.
+    fn meta_outage(&self) -> Problem {
+        let (me, nodes) = (self.me, &self.meta.map.nodes);
+        let effect = "the cluster cannot replace nodes or move replicas, and a node that restarts serves no shard";
+        let message = if self.is_minority {
+            format!(
+                "node {me} reaches no quorum of the meta group, and only {} of {} nodes: it may be cut off while the others work; if they are down, {effect}",
+                self.answers().count(),
+                nodes.len()
+            )
+        } else {
+            format!("the meta group has no quorum that node {me} can see: {effect}")
+        };
+        let down = nodes.iter().filter(|node| !self.works(node.node_id));
+        let action = self.outage_action(META_SHARD, false);
+        Problem {
+            shard_ids: vec![META_SHARD.0],
+            node_ids: down.map(|node| node.node_id.0).collect(),
+            ..Problem::new(Kind::MetaGroupUnavailable, Critical, message, &action)
+        }
+    }
+
     /// Adds one problem for each kind of unhealthy shard, and one if the meta group has no quorum.
     fn check_shards(&mut self, unmet: &[UnmetGoal]) {
         let (meta, quorums) = (self.meta, quorums(self.statuses));
@@ -398,64 +476,47 @@ impl<'a> Diagnosis<'a> {
             growing,
         } = self.unhealthy_shards(&quorums, unmet);
 
-        // Advise no recovery for a shard that stopped at a failed entry: it would stop there again.
-        let has_stopped = |shard: u32| {
-            let mut problems = self.problems.iter();
-            problems.any(|of| of.kind() == Kind::ApplyFailed && of.shard_ids == [shard])
-        };
-        let see_failed_entry = "see the problem ApplyFailed";
-        let recovery = if has_stopped(META_SHARD.0) {
-            see_failed_entry
+        let has_meta_quorum = quorums.contains_key(&META_SHARD);
+        // A node that may be cut off knows only that the other replicas do not answer it.
+        let (outage, cause) = if self.is_minority {
+            let me = self.me;
+            let outage = format!("node {me} reaches no quorum, so sends and reads fail there");
+            (outage, format!("do not answer node {me}"))
         } else {
-            "start the nodes that are down; if their disks are lost for good: carillon admin recover-cluster"
+            (
+                "no quorum, so sends and reads fail".to_owned(),
+                "do not work".to_owned(),
+            )
         };
-        let is_waiting = self
-            .answers()
-            .any(|(node, _)| self.has(Kind::ClusterNotStarted, node));
-        let shard_recovery = match unavailable.shards.first() {
-            _ if is_waiting => "see the problem ClusterNotStarted".to_owned(),
-            Some(shard) if has_stopped(*shard) => see_failed_entry.to_owned(),
-            Some(shard) if quorums.contains_key(&META_SHARD) => format!(
-                "start the nodes that are down; if their disks are lost for good, run for each shard: carillon admin recover-shard {shard}"
+
+        let mut problems = Vec::new();
+        if let Some(shard) = unavailable.shards.first() {
+            let action = self.outage_action(ShardId(*shard), has_meta_quorum);
+            let action = format!("an election takes a few seconds; after that, {action}");
+            let problem = Problem::new(Kind::ShardUnavailable, Critical, outage, &action);
+            problems.extend(unavailable.problem(&cause, problem));
+        }
+        problems.extend(reduced.problem(
+            &cause,
+            Problem::new(
+                Kind::ShardUnderReplicated,
+                Warning,
+                format!("fewer than {factor} working replicas"),
+                "start or add nodes, and follow the repair with: carillon admin moves",
             ),
-            _ => recovery.to_owned(),
-        };
+        ));
+        problems.extend(growing.problem(
+            &cause,
+            Problem::new(
+                Kind::ReplicationFactorRising,
+                Info,
+                format!("not yet {factor} replicas, because the replication factor was raised"),
+                "follow the progress with: carillon admin moves",
+            ),
+        ));
 
-        let mut problems = Vec::from_iter(unavailable.problem(Problem::new(
-            Kind::ShardUnavailable,
-            Critical,
-            "no quorum, so sends and reads fail".to_owned(),
-            &format!("an election takes a few seconds; after that, {shard_recovery}"),
-        )));
-        problems.extend(reduced.problem(Problem::new(
-            Kind::ShardUnderReplicated,
-            Warning,
-            format!("fewer than {factor} working replicas"),
-            "start or add nodes, and follow the repair with: carillon admin moves",
-        )));
-        problems.extend(growing.problem(Problem::new(
-            Kind::ReplicationFactorRising,
-            Info,
-            format!("not yet {factor} replicas, because the replication factor was raised"),
-            "follow the progress with: carillon admin moves",
-        )));
-
-        if !quorums.contains_key(&META_SHARD) {
-            let message = "the meta group has no quorum: the cluster cannot replace nodes or move replicas, and a node that restarts serves no shard";
-            let down = meta.map.nodes.iter().map(|node| node.node_id);
-            problems.push(Problem {
-                shard_ids: vec![META_SHARD.0],
-                node_ids: down
-                    .filter(|node| !self.works(*node))
-                    .map(|node| node.0)
-                    .collect(),
-                ..Problem::new(
-                    Kind::MetaGroupUnavailable,
-                    Critical,
-                    message.to_owned(),
-                    recovery,
-                )
-            });
+        if !has_meta_quorum {
+            problems.push(self.meta_outage());
         }
         self.problems.extend(problems);
     }
@@ -490,11 +551,22 @@ impl<'a> Diagnosis<'a> {
 
     /// The problem of an unreachable node, with what the cluster will do about it, and when.
     fn down(&self, node: NodeId) -> Problem {
+        if self.is_minority {
+            let me = self.me;
+            let message =
+                format!("node {node} is unreachable from node {me}, which may itself be cut off");
+            return Problem::new(Kind::NodeDown, Warning, message, &self.cut_off_action());
+        }
         if self.has(Kind::MetaGroupUnavailable, node) {
             let message = format!(
                 "node {node} is unreachable, and the cluster cannot replace it without a quorum"
             );
-            return Problem::new(Kind::NodeDown, Warning, message, "restart it");
+            return Problem::new(
+                Kind::NodeDown,
+                Warning,
+                message,
+                "start it, or repair its network",
+            );
         }
         let mut silences = self
             .answers()
@@ -572,14 +644,15 @@ impl AffectedShards {
         self.nodes.extend(nodes.map(|node| node.0));
     }
 
-    /// Names the shards and nodes in a problem. `None` if there is no shard.
-    fn problem(self, problem: Problem) -> Option<Problem> {
+    /// Names the shards and nodes in a problem. `cause` says what their replicas do. `None` if there
+    /// is no shard.
+    fn problem(self, cause: &str, problem: Problem) -> Option<Problem> {
         self.shards.first()?;
         let cause = if self.nodes.is_empty() {
             String::new()
         } else {
             format!(
-                "; the replicas on {} do not work",
+                "; the replicas on {} {cause}",
                 id_list("node", self.nodes.iter().copied())
             )
         };

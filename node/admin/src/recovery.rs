@@ -334,7 +334,7 @@ fn blockers(
             }
         } else if !replica.reachable {
             blockers.push(format!(
-                "node {node} has a replica and does not answer; restart it, or mark it as lost: `carillon admin mark-lost {node} --force`"
+                "node {node} has a replica and does not answer; start it, or repair the network; if it is off and its disk is lost for good, see docs/operate/lost-quorum.md"
             ));
         }
     }
@@ -502,7 +502,7 @@ mod tests {
         assert!(healthy.blockers[0].contains("led by node 1"));
         let unreachable = assessed(&meta(&[]), &all, None);
         assert!(
-            unreachable.blockers[0].contains("mark-lost 3"),
+            unreachable.blockers[0].contains("node 3 has a replica and does not answer"),
             "{unreachable:?}"
         );
         let elects = assessed(&meta(&[3]), &all, None);

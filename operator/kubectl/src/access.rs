@@ -27,6 +27,8 @@ pub(super) struct AdminConnection {
     /// Address and credentials for calls.
     pub(super) cluster: Cluster,
     forward: Forward,
+    /// Keeps the addresses in `cluster.forwarded` open.
+    _to_members: Vec<Forward>,
     name: String,
 }
 
@@ -69,12 +71,32 @@ impl AdminConnection {
         };
         // The local port 0 is any free port.
         let forward = Forward::open_at(connection, name, member, ADMIN_PORT, 0).await?;
+        let mut cluster = Cluster::found(forward.endpoint(), given.with_reason(credentials));
+
+        // The first member may be cut off from its peers. Commands then ask the others, whose own
+        // addresses are valid only inside Kubernetes.
+        let mut to_members = Vec::new();
+        let others = seen.status.iter().flat_map(|status| &status.members);
+        for other in others.filter(|_| member.is_none()) {
+            let Some(node) = other.node_id else { continue };
+            let direct = Forward::on_demand(connection, name, &other.name, ADMIN_PORT).await?;
+            cluster.forwarded.insert(node, direct.endpoint());
+            to_members.push(direct);
+        }
         Ok(Self {
             seen,
-            cluster: Cluster::found(forward.endpoint(), given.with_reason(credentials)),
+            cluster,
             forward,
+            _to_members: to_members,
             name: name.to_owned(),
         })
+    }
+
+    /// Returns the name of the member with this node.
+    pub(super) fn member_of(&self, node: u64) -> Option<&str> {
+        let mut members = self.seen.status.iter().flat_map(|status| &status.members);
+        let found = members.find(|member| member.node_id == Some(node))?;
+        Some(&found.name)
     }
 
     /// Adds the state of the port-forward to the error of a call.

@@ -66,6 +66,13 @@ pub(super) async fn run(
     // A script gets one link, and neither a browser nor a prompt.
     let is_interactive = output == Output::Table && io::stdin().is_terminal();
     let sign_in = async || {
+        // The console shows the view of its member, so avoid one that is cut off.
+        let any = AdminConnection::open(connection, name, given).await?;
+        let view = arguments.actor.best_view(&any.cluster, output).await;
+        if let Some(member) = view.ok().and_then(|view| any.member_of(view.node_id)) {
+            forward.prefer(member);
+        }
+
         // Only the member that has created a link accepts it.
         // So each link is requested from the member that the port reaches now.
         let member = forward.member().await?;

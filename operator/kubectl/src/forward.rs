@@ -69,16 +69,7 @@ impl Forward {
         port: u16,
         local_port: u16,
     ) -> anyhow::Result<Self> {
-        let (sender, state) = watch::channel(State::default());
-        let mut members = ListParams::default().labels(&selector(cluster));
-        members.field_selector = member.map(|member| format!("metadata.name={member}"));
-        let route = Arc::new(PodRoute {
-            pods: connection.all(),
-            members,
-            port,
-            choice: Mutex::default(),
-            state: sender,
-        });
+        let route = PodRoute::new(connection, cluster, member, port);
 
         // Report an unusable cluster at once, with the cause.
         let mut pods = connection.member_pods(cluster).await?;
@@ -99,6 +90,21 @@ impl Forward {
             });
         }
 
+        Self::listen(route, local_port).await
+    }
+
+    /// Opens a local port for one member. It calls the API server only when a client connects, so a
+    /// command can have one for each member.
+    pub(super) async fn on_demand(
+        connection: &Connection,
+        cluster: &str,
+        member: &str,
+        port: u16,
+    ) -> anyhow::Result<Self> {
+        Self::listen(PodRoute::new(connection, cluster, Some(member), port), 0).await
+    }
+
+    async fn listen(route: Arc<PodRoute>, local_port: u16) -> anyhow::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, local_port)).await;
         let listener = listener.map_err(|error| {
             let what = format!("cannot listen on 127.0.0.1:{local_port}");
@@ -106,7 +112,7 @@ impl Forward {
         })?;
         Ok(Self {
             address: listener.local_addr()?,
-            state,
+            state: route.state.subscribe(),
             route: route.clone(),
             task: tokio::spawn(serve(listener, route)),
         })
@@ -129,6 +135,11 @@ impl Forward {
         // The connection was needed only to choose the member.
         forwarder.abort();
         Ok(member)
+    }
+
+    /// Sends the next connections to this member, while it works.
+    pub(super) fn prefer(&self, member: &str) {
+        self.route.choice().worked(member);
     }
 
     pub(super) fn state(&self) -> watch::Receiver<State> {
@@ -196,6 +207,18 @@ struct PodRoute {
 }
 
 impl PodRoute {
+    fn new(connection: &Connection, cluster: &str, member: Option<&str>, port: u16) -> Arc<Self> {
+        let mut members = ListParams::default().labels(&selector(cluster));
+        members.field_selector = member.map(|member| format!("metadata.name={member}"));
+        Arc::new(Self {
+            pods: connection.all(),
+            members,
+            port,
+            choice: Mutex::default(),
+            state: watch::Sender::new(State::default()),
+        })
+    }
+
     /// Connects to a member. After a failure, the state has the reason.
     async fn connect(&self) -> Option<(String, Portforwarder)> {
         let trouble = match timeout(REACH_LIMIT, self.pods.list(&self.members)).await {

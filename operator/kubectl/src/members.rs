@@ -106,7 +106,7 @@ pub(super) async fn drain(
     if options.begins() {
         require_paused(&reached.seen, &member.member)?;
     }
-    let client = member.actor.client(&reached.cluster)?;
+    let client = member.actor.connect(&reached.cluster, output).await?;
     let done = membership::drain(&client, &selector, NodeState::Draining, options, output).await;
     done.map_err(|error| reached.explained(error))
 }
@@ -126,7 +126,7 @@ pub(super) async fn cordon(
     } else {
         NodeState::Active
     };
-    let client = arguments.actor.client(&reached.cluster)?;
+    let client = arguments.actor.connect(&reached.cluster, output).await?;
     // With `force`, the cluster would accept that shards become unavailable.
     let force = false;
     let done = membership::set(&client, &selector, state, force, output).await;
@@ -150,7 +150,7 @@ pub(super) async fn transfer_leader(
 ) -> anyhow::Result<()> {
     let reached = AdminConnection::open(connection, &arguments.name, given).await?;
     let selector = selector(&reached.seen, &arguments.member)?;
-    let client = arguments.actor.client(&reached.cluster)?;
+    let client = arguments.actor.connect(&reached.cluster, output).await?;
     let done = admin::transfer_leader(&client, arguments.shard, &selector, output).await;
     done.map_err(|error| reached.explained(error))
 }

@@ -106,7 +106,7 @@ pub(super) async fn run(
     }
 
     let reached = AdminConnection::open(&connection, &name, given).await?;
-    let client = arguments.actor.client(&reached.cluster)?;
+    let client = arguments.actor.connect(&reached.cluster, output).await?;
     let planned = ChangePlan::new(&client, &cluster, &objects).await;
     let planned = planned.map_err(|error| reached.explained(error))?;
     match output {

@@ -26,6 +26,18 @@ export const useCluster = () => useCall("Admin.GetCluster", {}, { live: true });
 export const useNodes = () => useCall("Admin.ListNodes", {}, { live: true });
 export const useMoves = () => useCall("Admin.ListMoves", {}, { live: true });
 
+/**
+ * Set if the console's node misses both a quorum and a node. It cannot tell an outage from being cut off.
+ * `hasQuorum`: it still sees that of the meta group.
+ */
+export function usePartialView() {
+  const cluster = useCluster().data ?? {};
+  const { answering_node_id, nodes = 0, nodes_up = 0, shards = 0, shards_with_leader = 0 } = cluster;
+  const hasQuorum = Boolean(cluster.meta_leader_node_id);
+  if (nodes_up === nodes || (hasQuorum && shards_with_leader === shards)) return undefined;
+  return { node: answering_node_id, nodes, nodes_up, hasQuorum };
+}
+
 /** The query of all shards and its interval, for `<Loaded>`. */
 export function useShards() {
   const everyMs = (useCluster().data?.shards ?? 0) > MANY_SHARDS ? MANY_SHARDS_EVERY_MS : LIVE_MS;

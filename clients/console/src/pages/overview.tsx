@@ -5,7 +5,7 @@
 import { BookOpen, CircleCheck, CircleHelp, OctagonAlert, TriangleAlert } from "lucide-react";
 import { useCall, useMay } from "../api.ts";
 import { Charts, pointsOf, useHistory } from "../cluster/charts.tsx";
-import { useCluster, useNodes } from "../cluster/state.tsx";
+import { useCluster, useNodes, usePartialView } from "../cluster/state.tsx";
 import type { GetClusterResponse, Problem } from "../contract/admin.ts";
 import { href, useId } from "../location.ts";
 import {
@@ -36,7 +36,7 @@ const CAUSE_KINDS = /_(NODE_\w+|DISK_STALLED|DISK_PRESSURE|DATA_DAMAGED|APPLY_FA
 /** Webhook failures count if they are in this many last points: one minute. */
 const RECENT_POINTS = 6;
 
-export const HEALTH = {
+const HEALTH = {
   HEALTH_HEALTHY: { tone: "good", name: "Healthy", icon: CircleCheck, verdict: "Chat is working" },
   HEALTH_DEGRADED: {
     tone: "warning",
@@ -58,13 +58,27 @@ export const HEALTH = {
   },
 } as const;
 
+/** The health for a node that may be cut off: chat may work at the other nodes. */
+const NO_QUORUM_HERE = {
+  ...HEALTH.HEALTH_UNAVAILABLE,
+  name: "No quorum here",
+  verdict: "This node reaches no quorum",
+} as const;
+
+/** Returns a function that gives the words for a health. */
+export function useHealthOf() {
+  const mayBeCutOff = usePartialView()?.hasQuorum === false;
+  return (health: keyof typeof HEALTH) =>
+    mayBeCutOff && health === "HEALTH_UNAVAILABLE" ? NO_QUORUM_HERE : HEALTH[health];
+}
+
 const isCause = ({ kind = "PROBLEM_KIND_UNSPECIFIED" }: Problem) => Number(CAUSE_KINDS.test(kind));
 
 export function OverviewPage() {
   const [problems, cluster] = [useCall("Admin.ListProblems", {}, { live: true }), useCluster()];
   const events = useCall("Admin.ListEvents", {}, { live: true });
   // An old answer proves nothing, so the verdict is then "unknown".
-  const isOld = useIsOld(problems);
+  const [isOld, healthOf] = [useIsOld(problems), useHealthOf()];
   return (
     <Page
       title="Overview"
@@ -72,7 +86,7 @@ export function OverviewPage() {
     >
       <Loaded query={problems}>
         {({ health, problems = [] }) => {
-          const { tone, icon: Icon, verdict } = HEALTH[(!isOld && health) || "HEALTH_UNSPECIFIED"];
+          const { tone, icon: Icon, verdict } = healthOf((!isOld && health) || "HEALTH_UNSPECIFIED");
           return (
             <section className="verdict" data-tone={tone}>
               <header>

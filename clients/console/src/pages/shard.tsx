@@ -51,7 +51,7 @@ function Replicas({ shard, nodes }: { shard: ShardStatus; nodes: NodeStatus[] })
     <>
       {!shard.available && (
         <Notice tone="critical">
-          It has not shown a quorum, so its commands fail. See the{" "}
+          It has not shown a quorum to this node, so its commands fail here. See the{" "}
           <a href={href("runbooks", runbook)}>runbook</a>.
         </Notice>
       )}

@@ -4,7 +4,8 @@ import { Bell, Compass, Lock, LogOut } from "lucide-react";
 import { Component, useEffect, useRef, type ReactNode } from "react";
 import { matchRoute, Redirect, Route, Switch, useLocation, useRouter } from "wouter";
 import { SessionContext, useCall, useSession } from "../api.ts";
-import { HEALTH } from "../pages/overview.tsx";
+import { useKubectl, usePartialView } from "../cluster/state.tsx";
+import { useHealthOf } from "../pages/overview.tsx";
 import { Toasts } from "../ui/action.tsx";
 import { Badge, Empty, Notice, Page, useIsOld } from "../ui/blocks.tsx";
 import { Login, Renewal, signOut, useSessionQuery } from "./login.tsx";
@@ -68,6 +69,7 @@ function Shell() {
       </nav>
       <main ref={main} tabIndex={-1}>
         <Renewal />
+        <PartialView />
         <Boundary path={path}>
           <Switch>
             {allowed.flatMap(({ pages }) =>
@@ -137,12 +139,26 @@ function TopBar() {
 /** The cluster's health, on each page. An old answer proves nothing, so it shows as unknown. */
 function Health() {
   const query = useCall("Admin.ListProblems", {}, { live: true });
-  const { tone, name } = HEALTH[(!useIsOld(query) && query.data?.health) || "HEALTH_UNSPECIFIED"];
+  const { tone, name } = useHealthOf()((!useIsOld(query) && query.data?.health) || "HEALTH_UNSPECIFIED");
   if (!query.isEnabled || !query.isFetched) return null;
   return (
     <a className="health" href="#/overview" aria-live="polite">
       <Badge tone={tone}>{name}</Badge>
     </a>
+  );
+}
+
+/** Says on each page that the states of nodes and shards are only what this node sees. */
+function PartialView() {
+  const [view, kubectl] = [usePartialView(), useKubectl()];
+  if (!view) return null;
+  return (
+    <Notice tone="warning">
+      This is only the view of node {view.node}, which reaches {view.nodes_up} of {view.nodes} nodes. It may
+      be cut off while chat works on the others. Before you act, open the console of another node:{" "}
+      <code>{kubectl ? kubectl.command(`carillon console ${kubectl.name}`) : "carillon console"}</code> looks
+      for one that shows a quorum.
+    </Notice>
   );
 }
 

@@ -1,5 +1,6 @@
 //! Options that several commands share, and the types of their values.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -106,6 +107,9 @@ pub struct Cluster {
         value_name = "TEXT"
     )]
     pub reason: Option<String>,
+    /// A local address for each node ID, if the nodes' own addresses are not reachable from here.
+    #[arg(skip)]
+    pub forwarded: BTreeMap<u64, String>,
     /// Credentials that a command has determined. They replace those of the options.
     #[arg(skip)]
     found: Option<Credentials>,
@@ -125,6 +129,7 @@ impl Cluster {
             key: None,
             token_file: None,
             reason: None,
+            forwarded: BTreeMap::new(),
             found: Some(credentials),
         }
     }

@@ -90,7 +90,7 @@ fn group(statuses: &mut Statuses) -> &mut GroupStatus {
 fn check(change: fn(&mut MetaState, &mut Statuses), health: Health, kinds: &[Kind], text: &str) {
     let (mut meta, mut statuses) = cluster();
     change(&mut meta, &mut statuses);
-    let found = diagnose(&meta, &statuses, TimestampMs(0));
+    let found = diagnose(NodeId(1), &meta, &statuses, TimestampMs(0));
     let found_kinds: Vec<Kind> = found.problems.iter().map(Problem::kind).collect();
     assert_eq!(
         (found.health(), &found_kinds[..]),
@@ -118,9 +118,13 @@ fn leader_without_a_working_majority_is_unavailable() {
     is_unavailable(|_, all| group(all).stalled_ms = 6_000);
     is_unavailable(|_, all| status(all, 1).replicas[1].group = None);
     check(
-        |_, all| group(all).stalled_ms = 6_000,
+        |meta, all| {
+            group(all).stalled_ms = 6_000;
+            meta.node_states
+                .extend([2, 3].map(|id| (NodeId(id), NodeState::Lost)));
+        },
         Health::Unavailable,
-        &[Kind::ShardUnavailable],
+        &[Kind::ShardUnavailable, Kind::NodeLost, Kind::NodeLost],
         "recover-shard 1",
     );
     check(
@@ -140,6 +144,33 @@ fn leader_without_a_working_majority_is_unavailable() {
         &[Kind::ClusterNotStarted],
         "has no backup",
     );
+}
+
+#[test]
+fn no_text_advises_a_loss_of_data_when_nodes_are_only_silent() {
+    // Node 1 leads nothing, and misses no node, one node, or both others.
+    for silent in [&[][..], &[2], &[2, 3]] {
+        let (meta, mut statuses) = cluster();
+        status(&mut statuses, 1).replicas.clear();
+        statuses.extend(silent.iter().map(|id| (NodeId(*id), None)));
+        let is_alone = silent.len() == 2;
+        if is_alone {
+            status(&mut statuses, 1).reachable_node_ids = vec![1];
+        }
+        let found = diagnose(NodeId(1), &meta, &statuses, TimestampMs(0));
+        let texts = format!("{found:?}");
+        for step in ["recover-", "restore", "mark-lost", "restart it"] {
+            assert!(!texts.contains(step), "{found:#?}");
+        }
+        assert_eq!(texts.contains("it may be cut off"), is_alone, "{found:#?}");
+        if is_alone {
+            assert!(!texts.contains("do not work"), "{found:#?}");
+            for problem in &found.problems {
+                assert!(problem.message.contains("node 1"), "{problem:?}");
+                assert!(problem.action.contains("ask another node"), "{problem:?}");
+            }
+        }
+    }
 }
 
 #[test]
@@ -174,7 +205,7 @@ fn standby_names_the_node_that_blocks_a_merge() {
         promotion: None,
     });
     let blocking = |statuses: &Statuses| {
-        let mut found = diagnose(&meta, statuses, TimestampMs(0)).problems;
+        let mut found = diagnose(NodeId(1), &meta, statuses, TimestampMs(0)).problems;
         found.retain(|problem| problem.kind() == Kind::StandbyLagging);
         found.pop().map(|problem| problem.node_ids)
     };
@@ -334,7 +365,7 @@ fn client_capacity_raises_no_false_alarm() {
         let (mut meta, mut statuses) = cluster();
         connect(&mut statuses, 200, 100);
         change(&mut meta, &mut statuses);
-        let found = diagnose(&meta, &statuses, TimestampMs(0)).problems;
+        let found = diagnose(NodeId(1), &meta, &statuses, TimestampMs(0)).problems;
         let is_low = |problem: &Problem| problem.kind() == Kind::ClientCapacityLow;
         assert!(!found.iter().any(is_low), "{case}: {found:#?}");
     };
@@ -382,7 +413,7 @@ fn one_cause_is_one_problem_although_nodes_notice_it_at_different_times() {
                 ..Problem::new(Kind::WebhookBacklog, Warning, message, "check it")
             });
         }
-        let problems = diagnose(&meta, &statuses, TimestampMs(0)).problems;
+        let problems = diagnose(NodeId(1), &meta, &statuses, TimestampMs(0)).problems;
         assert_eq!(problems.len(), expected, "{problems:#?}");
         let nodes = problems.into_iter().flat_map(|problem| problem.node_ids);
         assert_eq!(Vec::from_iter(nodes), [1, 2, 3]);

@@ -112,7 +112,7 @@ pub enum MetaCommandError {
     },
     /// Too many nodes are marked lost already.
     #[error(
-        "node {node_id} cannot be marked lost: {lost} lost nodes are not replaced yet, and the cluster settings allow {max}; wait, or force it"
+        "node {node_id} cannot be marked lost: {lost} lost nodes are not replaced yet, and the cluster settings allow {max}; wait until they are replaced, or start the node"
     )]
     #[codec(tag = 14)]
     TooManyLost {

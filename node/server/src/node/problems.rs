@@ -309,7 +309,7 @@ impl Node {
         let (when, action) = match self.missing_bytes_for_copy(self.store.stats().table_bytes) {
             0 => (
                 "as soon as other nodes have a majority and an intact replica of each of its shards".to_owned(),
-                "start the nodes that are down, and check this node's disk; if no node is intact, restore a backup",
+                "start the nodes that are down, and check this node's disk; restore a backup only if you have checked that no node has intact data",
             ),
             bytes => (
                 format!("once its disk has {} MiB more for the new copy", bytes.div_ceil(1 << 20)),

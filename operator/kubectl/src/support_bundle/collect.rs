@@ -28,7 +28,7 @@ use super::tail::Tail;
 use crate::access::AdminConnection;
 use crate::connect::{Connection, is_forbidden};
 use crate::pods::{CLUSTER_LABEL, name as pod_name};
-use carillon_cli::arguments::Cluster;
+use carillon_cli::arguments::{Cluster, Output};
 use carillon_cli::commands::admin::AdminActor;
 use carillon_cli::commands::admin::support_bundle::Part;
 use carillon_cli::failure::advised;
@@ -327,7 +327,9 @@ pub(super) async fn admin(
         Ok(Err(error)) => return bundle.log("admin", Err(error)),
         Err(_) => return bundle.log("admin", Err(late())),
     };
-    let client = AdminActor::default().client(&reached.cluster)?;
+    // With JSON, the choice of the member prints no note.
+    let actor = AdminActor::default();
+    let client = actor.connect(&reached.cluster, Output::Json).await?;
     for part in Part::ALL {
         let said = part.ask(&client).await;
         let said = said.map_err(|error| reached.explained(error));

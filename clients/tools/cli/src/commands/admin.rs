@@ -29,6 +29,7 @@ mod stores;
 pub mod support_bundle;
 mod tiers;
 mod top;
+pub mod view;
 
 use std::process::ExitCode;
 
@@ -249,7 +250,13 @@ pub async fn run(
     output: Output,
 ) -> anyhow::Result<ExitCode> {
     let AdminArguments { actor, command } = arguments;
-    let admin = actor.client(cluster)?;
+    let admin = match &command {
+        // A recovery continues from the node that the user has chosen. It stops if others run.
+        AdminCommand::RecoverShard(_) | AdminCommand::RecoverCluster(_) => actor.client(cluster)?,
+        // It begins with the same call, so a second attempt would only delay the same error.
+        AdminCommand::Status => actor.best_view(cluster, output).await?.client,
+        _ => actor.connect(cluster, output).await?,
+    };
     match command {
         AdminCommand::Status => status::run(&admin, output).await?,
         AdminCommand::Nodes => {

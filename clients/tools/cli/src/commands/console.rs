@@ -30,7 +30,11 @@ pub async fn run(
     cluster: &Cluster,
     output: Output,
 ) -> anyhow::Result<()> {
-    let admin = arguments.actor.client(cluster)?;
+    // A link is valid only at its node, and `--url` leads to the given one.
+    let admin = match arguments.url {
+        Some(_) => arguments.actor.client(cluster)?,
+        None => arguments.actor.connect(cluster, output).await?,
+    };
     print_link(&admin, arguments.url.as_deref(), output).await?;
     Ok(())
 }

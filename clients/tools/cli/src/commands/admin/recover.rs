@@ -11,6 +11,7 @@
 //! is marked as *lost* is expected never to return. A *blocker* is a reason for which the cluster
 //! rejects a recovery now.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -20,9 +21,9 @@ use carillon_proto::json::to_value;
 use clap::Args;
 use futures_util::{StreamExt as _, TryStreamExt as _, future, stream};
 use serde_json::json;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use super::role;
+use super::{role, view};
 use crate::arguments::{Cluster, Output};
 use crate::confirm;
 use crate::failure::advised;
@@ -33,10 +34,6 @@ use crate::output::{self, Paint};
 const RECOVERY_LIMIT: Duration = Duration::from_secs(120);
 /// Interval at which the command checks which shards have a quorum.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Time in which a node that seems lost must answer this command itself.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
-/// The actor name of these probes. They only read, so the cluster records no event under it.
-const PROBE_ACTOR: &str = "recovery";
 /// Maximum number of shards whose plans are requested at once.
 const PLANS_CONCURRENT_MAX: usize = 32;
 
@@ -98,7 +95,8 @@ pub async fn skip_entry(
 }
 
 /// Fails if one of these nodes answers this command. It is then only cut off from the node that plans
-/// the recovery, and may have the newest copy.
+/// the recovery, and may have the newest copy. Also fails if any node shows a quorum of the meta
+/// group that the planning node misses.
 async fn check_unreachable(
     admin: &AdminClient,
     cluster: &Cluster,
@@ -109,30 +107,36 @@ async fn check_unreachable(
     let mut nodes = admin.list_nodes().await.context("cannot list the nodes")?;
     nodes.retain(|node| lost.contains(&node.node_id));
     let credentials = cluster.credentials()?;
-    // Each error counts as no answer.
-    let probe = async |node: &proto::NodeStatus| {
-        let address = [node.client_address.clone()];
-        let direct =
-            AdminClient::with_credentials(&address, PROBE_ACTOR, credentials.clone()).ok()?;
-        let seen = timeout(PROBE_TIMEOUT, direct.get_cluster())
-            .await
-            .ok()?
-            .ok()?;
-        // Another node, or a node of another cluster, may have this address now.
-        let is_same_node =
-            (&seen.cluster_id, seen.answering_node_id) == (&own.cluster_id, node.node_id);
-        is_same_node.then(|| format!("node {} at {}", node.node_id, node.client_address))
-    };
+    // A sample would not do here: one node that runs is enough to stop the recovery.
+    let addresses = nodes
+        .iter()
+        .flat_map(|node| view::addresses_of(cluster, node));
+    let addresses = BTreeSet::from_iter(addresses.chain(cluster.endpoints.iter().cloned()));
+    let probes = addresses.into_iter();
+    let probes = probes.map(|address| view::probe(&own, address, &credentials));
 
-    let answers = future::join_all(nodes.iter().map(probe)).await;
-    match Vec::from_iter(answers.into_iter().flatten()).join(", ") {
+    let mut running = BTreeMap::new();
+    for (address, seen) in future::join_all(probes).await.into_iter().flatten() {
+        // Another node may have the address now, so the answer says which one runs.
+        let node = seen.answering_node_id;
+        let is_other = node != own.answering_node_id;
+        if is_other && own.meta_leader_node_id == 0 && seen.meta_leader_node_id != 0 {
+            running.insert(
+                node,
+                format!("node {node} at {address} (it shows a quorum)"),
+            );
+        } else if lost.contains(&node) {
+            running.insert(node, format!("node {node} at {address}"));
+        }
+    }
+    match Vec::from_iter(running.into_values()).join(", ") {
         running if running.is_empty() => Ok(()),
         running => Err(advised(
             format!(
                 "no recovery was started: these nodes still run, and may have newer data: {running}"
             ),
             format!(
-                "repair their network to node {}; or stop them to continue without their data",
+                "node {} may be cut off: repair its network to these nodes, and check with: carillon admin status",
                 own.answering_node_id
             ),
         )),
@@ -185,22 +189,22 @@ pub async fn run(
     let request = proto::PlanShardRecoveryRequest { shard_id: shard };
     let recovery = admin.call(request).await;
     let recovery = recovery.with_context(|| format!("cannot get the replicas of shard {shard}"))?;
+    // The plan of a node that is cut off has no blocker, and would advise the recovery.
+    if recovery.blockers.is_empty() {
+        let replicas = recovery.replicas.iter();
+        let unreachable = replicas.filter(|replica| !replica.reachable);
+        let unreachable = Vec::from_iter(unreachable.map(|replica| replica.node_id));
+        check_unreachable(admin, cluster, &unreachable).await?;
+    }
     if !arguments.unsafely {
         return show(shard, &recovery, output);
     }
-
     if !recovery.blockers.is_empty() {
         return Err(advised(
             format!("shard {shard} cannot be recovered now"),
             recovery.blockers.join("; "),
         ));
     }
-    let unreachable = recovery
-        .replicas
-        .iter()
-        .filter(|replica| !replica.reachable);
-    let unreachable = Vec::from_iter(unreachable.map(|replica| replica.node_id));
-    check_unreachable(admin, cluster, &unreachable).await?;
 
     let typed = match &arguments.confirm {
         Some(typed) => typed.clone(),
@@ -271,13 +275,14 @@ pub async fn cluster(
     if ids.is_empty() {
         return done("all shards have a quorum: no recovery is necessary");
     }
+    // This comes before any advice: a node that is cut off also misses whole shards.
+    check_unreachable(admin, cluster, &down).await?;
     if !gone.is_empty() {
         return Err(advised(
             format!("the cluster cannot be recovered: no node that answers has shards {gone:?}"),
-            "start a node that has them, or restore the cluster from a backup",
+            "start a node that has them, or repair its network; only if all their disks are lost for good, restore the cluster from a backup",
         ));
     }
-    check_unreachable(admin, cluster, &down).await?;
 
     let copies = copies(admin, &ids).await?.join("\n");
     let plan = format!(
@@ -289,7 +294,7 @@ pub async fn cluster(
          A log archive or a standby may have newer data; compare with `carillon admin backup list`."
     );
     if !arguments.unsafely {
-        let advice = "Nothing was changed. If the nodes still have their disks, start them. Else run: carillon admin recover-cluster --unsafe";
+        let advice = "Nothing was changed. If the nodes still have their disks, start them, or repair their network. Only if you have checked that they are off and their disks are lost, run: carillon admin recover-cluster --unsafe";
         return done(&format!("{plan}\n{advice}"));
     }
 
@@ -471,7 +476,7 @@ fn show(
     }
     if recovery.blockers.is_empty() {
         output::line(&format!(
-            "\nto recover the shard, run: carillon admin recover-shard {shard} --unsafe"
+            "\nonly if you have checked that the other nodes are off and their disks are lost, run: carillon admin recover-shard {shard} --unsafe"
         ))?;
     }
     Ok(())
