@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run example run-kubernetes clean-kubernetes build test test-all test-clients e2e e2e-gitops e2e-autoscaling e2e-crowd test-upgrade soak planted-bugs fuzz bench bench-operations generate baseline docs lint lint-charts test-release test-install version dist clean
+.PHONY: help run example run-kubernetes clean-kubernetes build test test-all test-clients e2e e2e-gitops e2e-autoscaling e2e-crowd e2e-scale test-upgrade soak planted-bugs fuzz bench bench-operations generate baseline docs lint lint-charts test-release test-install version dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -15,6 +15,7 @@ help:
 	@echo 'make e2e-gitops  run the example with ten clusters in Git; GITOPS=argocd uses Argo CD'
 	@echo 'make e2e-autoscaling  run the example with a HorizontalPodAutoscaler on real metrics'
 	@echo 'make e2e-crowd  restart all members on Kubernetes while DEVICES=10000 are connected'
+	@echo 'make e2e-scale  scale a cluster on Kubernetes from 3 to MEMBERS=24 to 6 members, with a rollout by zones'
 	@echo 'make test-upgrade  upgrade from the baseline commit to this build on Kubernetes, and roll back'
 	@echo 'make soak   inject random faults into random clusters, for MINUTES=120'
 	@echo 'make planted-bugs  plant six bugs in a copy of the node, and show which tests find them'
@@ -94,6 +95,14 @@ e2e-crowd:
 	@scripts/build/dev.sh all
 	@scripts/build/release.sh --package carillon-node --package carillon-cli --package carillon-bench
 	@tests/kubernetes/crowd/run.sh
+
+# Scales a cluster out and in under load, on a test bed of its own.
+e2e-scale: export MEMBERS ?= 24
+e2e-scale:
+	@KUBECONFIG= scripts/build/install-tools.sh e2e
+	@scripts/build/install-tools.sh helm
+	@scripts/build/dev.sh all
+	@tests/kubernetes/scale/run.sh
 
 # Runs on a test bed of its own. BASELINE=COMMIT starts from another commit than tests/baseline/commit.
 test-upgrade:

@@ -73,9 +73,9 @@ export RUST_LIB_BACKTRACE=0
 # The futures of these tests are large in a debug build.
 export RUST_MIN_STACK=$((16 << 20))
 export CARILLON_COMMAND=$CARILLON_BIN_DIR/carillon
-# All tests start at once, and src/schedule.rs lets them take turns. upgrade/run.sh runs the skipped one.
+# All tests start at once, and src/schedule.rs lets them take turns. upgrade/ and scale/ run the skipped ones.
 cargo test "${select[@]}" --locked --test operator -- \
-    --include-ignored --skip baseline:: --test-threads 64 "$@" 2>&1 | tee "$work/output"
+    --include-ignored --skip baseline:: --skip many_members:: --test-threads 64 "$@" 2>&1 | tee "$work/output"
 if [ -n "${CARILLON_MEASUREMENTS:-}" ]; then
     "$here/failure-table.py" "$CARILLON_MEASUREMENTS"
     [ -n "${KEEP:-}" ] || "$here/uninstall.sh"

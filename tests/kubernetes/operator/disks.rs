@@ -15,6 +15,8 @@ use kube::Api;
 use kube::api::{DeleteParams, ListParams};
 use serde_json::json;
 
+use crate::progress::container;
+
 /// Size of messages that fill the test's volumes within a minute.
 const LARGE_TEXT_BYTES: usize = 60 << 10;
 const GROW_LIMIT: Duration = Duration::from_secs(300);
@@ -90,11 +92,7 @@ async fn fill_volume(trial: &Trial, member: &str, left_bytes: u64) -> anyhow::Re
 /// Deletes all files of a member, and kills its container. Its Pod and its claim stay.
 pub async fn empty_volume(bed: &Bed, chat: &ChatCluster, member: &str) -> anyhow::Result<()> {
     let directory = volume_directory(chat, member).await?;
-    let pod = chat.namespace.api::<Pod>().get(member).await?;
-    let host = pod.spec.and_then(|spec| spec.node_name);
-    let containers = pod.status.and_then(|status| status.container_statuses);
-    let id = containers.and_then(|mut all| all.pop()?.container_id);
-    let (host, id) = host.zip(id).context("the container does not run")?;
+    let (host, id) = container(chat, member).await?;
     // A running node would write new files.
     bed.signal_container(&host, &id, "STOP").await?;
     for entry in fs::read_dir(directory)? {

@@ -11,6 +11,7 @@ use kube::api::LogParams;
 use serde_json::json;
 
 use crate::command::printed;
+use crate::progress::container;
 
 /// About half a minute of the load.
 const MESSAGES: u64 = 10_000;
@@ -64,11 +65,7 @@ async fn members_fit_limit_range_and_report_restarts() -> anyhow::Result<()> {
                 skip("a killed container: this needs the test bed");
                 return Ok(());
             };
-            let pod = pods.get("chat-1").await?;
-            let host = pod.spec.and_then(|spec| spec.node_name);
-            let containers = pod.status.and_then(|status| status.container_statuses);
-            let id = containers.and_then(|mut all| all.pop()?.container_id);
-            let (host, id) = host.zip(id).context("the container does not run")?;
+            let (host, id) = container(chat, "chat-1").await?;
             bed.kill_container(&host, &id).await?;
             let has_restarted = |seen: &ImCluster| is_ready(seen) && restarts(seen) > before;
             chat.until("to report the restart", READY_LIMIT, has_restarted)

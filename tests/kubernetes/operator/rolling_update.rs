@@ -4,8 +4,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use carillon_crds::ImCluster;
-use carillon_e2e::chat::{ChatCluster, Kind, NAME, Test, image, is, is_ready, message, reason};
-use carillon_e2e::{Cluster, Order, is_running, turn, until, while_operators_are_killed};
+use carillon_e2e::chat::{
+    ChatCluster, Kind, NAME, Test, Trial, image, is, is_ready, message, reason,
+};
+use carillon_e2e::{
+    Cluster, Order, is_running, restart_operators, turn, until, while_operators_are_killed,
+};
 use carillon_proto::{USER_METADATA_KEY, v1};
 use carillon_tests::harness::{http, skip};
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
@@ -16,6 +20,7 @@ use serde_json::json;
 use crate::connections::{
     CANARY_USER, check_canary, check_no_canary, check_public_services, per_member,
 };
+use crate::progress::{evict, fresh_status, narrated, say, status_of, while_status_holds};
 
 /// Time limit until the first member has restarted.
 const STEP_LIMIT: Duration = Duration::from_secs(150);
@@ -173,7 +178,8 @@ async fn preflight_stops_invalid_specs_and_canary_soaks_valid_one() -> anyhow::R
 /// The first changed member is ready, and answers some calls with errors.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
-async fn failing_image_stops_rollout_at_canary() -> anyhow::Result<()> {
+async fn harmless_failing_image_stops_at_canary_and_reaches_no_other_member() -> anyhow::Result<()>
+{
     let test = "an image that fails its clients";
     let Ok(faulty) = std::env::var("CARILLON_FAULTY_NODE_IMAGE") else {
         skip(format!("{test}: CARILLON_FAULTY_NODE_IMAGE is not set"));
@@ -181,12 +187,17 @@ async fn failing_image_stops_rollout_at_canary() -> anyhow::Result<()> {
     };
     let spec = json!({"updateStrategy": {"canary": {"soak": "60s"}}});
     Test::new(test, spec, Kind::Planned)
+        .long(3)
         .run(async |trial| {
             let chat = &trial.chat;
             chat.change(json!({"image": faulty})).await?;
             let one = |seen: &ImCluster| updated(seen) == 1;
-            chat.until("one member to be updated", STEP_LIMIT, one)
+            let seen = chat
+                .until("one member to be updated", STEP_LIMIT, one)
                 .await?;
+            let mut members = seen.status.into_iter().flat_map(|status| status.members);
+            let canary = members.find(|member| member.updated);
+            let canary = canary.context("no member is updated")?.name;
             let failed =
                 |seen: &ImCluster| reason(seen) == "CanaryFailed" && is(seen, "Available", "True");
             let seen = tokio::select! {
@@ -195,14 +206,62 @@ async fn failing_image_stops_rollout_at_canary() -> anyhow::Result<()> {
             };
             println!("{}", message(&seen, "Ready"));
             ensure!(
-                updated(&seen) == 1,
+                updated(&seen) <= 1,
                 "the rollout continued after the failure: {:?}",
                 seen.status
             );
+            let keeps_verdict = |seen: &ImCluster| {
+                let rollout = &status_of(seen)["rollout"];
+                let is_open = rollout["verdict"] == "Pending" || rollout["verdict"] == "Passed";
+                ensure!(!is_open, "the failure is no longer recorded: {rollout}");
+                Ok(())
+            };
+            let disturbing = disturb_failed_rollout(trial, &canary);
+            narrated(chat, while_status_holds(chat, keeps_verdict, disturbing)).await?;
             chat.becomes(json!({"image": image()?})).await?;
             Ok(())
         })
         .await
+}
+
+/// An eviction, a new operator and a new Pod of the canary must not continue a failed rollout.
+async fn disturb_failed_rollout(trial: &Trial, canary: &str) -> anyhow::Result<()> {
+    let (chat, stable) = (&trial.chat, image()?);
+    let pods = chat.namespace.api::<Pod>();
+    let mut others = vec!["chat-0", "chat-1", "chat-2"];
+    others.retain(|member| *member != canary);
+    let check = async |after: &str| {
+        say(chat, format!("checking the members after {after}"));
+        for member in &others {
+            let pod = json!(pods.get(member).await?);
+            let image = &pod["spec"]["containers"][0]["image"];
+            ensure!(*image == stable, "{member} has {image} after {after}");
+        }
+        fresh_status(chat, STEP_LIMIT).await?;
+        let is_failed = |seen: &ImCluster| {
+            let status = status_of(seen);
+            reason(seen) == "CanaryFailed"
+                && status["rollout"]["verdict"] == "Failed"
+                && status["readyNodes"] == 3
+        };
+        let what = format!("to have three ready members and the verdict Failed after {after}");
+        chat.until(&what, STEP_LIMIT, is_failed).await.map(drop)
+    };
+
+    let old = pods.get(others[0]).await?.metadata.uid;
+    evict(chat, others[0], STEP_LIMIT).await?;
+    let is_new = |pod: &Pod| pod.metadata.uid != old && is_running(pod);
+    until(&pods, others[0], "to run again", STEP_LIMIT, is_new).await?;
+    check("an eviction").await?;
+
+    restart_operators(&trial.cluster.client).await?;
+    check("a restart of the operator").await?;
+
+    // The new process has counted no failed request.
+    restart_pod(chat, canary).await?;
+    check("the deletion of the canary's Pod").await?;
+    tokio::time::sleep(QUIET).await;
+    check("a quiet time").await
 }
 
 /// Repeats a call that the member with this image always fails. Returns when the call succeeds.

@@ -10,6 +10,20 @@ use tokio::process::Command;
 /// faster.
 const FAULT_LIMIT: Duration = Duration::from_secs(60);
 
+/// Rules of nftables that drop all traffic between a member and its peers, whose port is 7500.
+const CUT_RULES: &str = "add table inet cut
+    add chain inet cut in { type filter hook input priority 0; }
+    add chain inet cut out { type filter hook output priority 0; }
+    add rule inet cut in iifname != lo tcp dport 7500 drop
+    add rule inet cut in iifname != lo tcp sport 7500 drop
+    add rule inet cut out oifname != lo tcp dport 7500 drop
+    add rule inet cut out oifname != lo tcp sport 7500 drop";
+/// Runs the commands `$2` of nftables in the network of the container `$1`.
+const NFT_SCRIPT: &str = r#"
+    pid=$(ctr --namespace k8s.io tasks list | awk -v id="$1" '$1 == id {print $2}')
+    [ -n "$pid" ] || { echo "the container $1 does not run" >&2; exit 1; }
+    echo "$2" | nsenter --target "$pid" --net nft --file -"#;
+
 /// The test bed, if these tests run on it.
 #[derive(Debug, Clone)]
 pub struct Bed {
@@ -72,6 +86,23 @@ impl Bed {
         let command =
             format!("shell {number} ctr --namespace k8s.io tasks kill --signal {signal} {id}");
         self.run("node", &Vec::from_iter(command.split(' '))).await
+    }
+
+    /// Cuts the member in a container from its peers. The operator and clients still reach it.
+    pub async fn cut_from_peers(&self, node: &str, container_id: &str) -> anyhow::Result<()> {
+        self.nft(node, container_id, CUT_RULES).await
+    }
+
+    /// Ends [`Bed::cut_from_peers`].
+    pub async fn mend_peers(&self, node: &str, container_id: &str) -> anyhow::Result<()> {
+        self.nft(node, container_id, "delete table inet cut").await
+    }
+
+    async fn nft(&self, node: &str, container_id: &str, commands: &str) -> anyhow::Result<()> {
+        let number = node.trim_start_matches("node");
+        let id = container_id.trim_start_matches("containerd://");
+        let arguments = ["shell", number, "sh", "-c", NFT_SCRIPT, "sh", id, commands];
+        self.run("node", &arguments).await
     }
 
     /// Stops the API server, or starts it and waits until it answers.

@@ -17,6 +17,6 @@ mod wait;
 
 pub use bed::{Bed, Fault};
 pub use cluster::{Cluster, Namespace};
-pub use operators::while_operators_are_killed;
+pub use operators::{restart_operators, while_operators_are_killed};
 pub use schedule::{Order, Turn, turn};
 pub use wait::{WatchableObject, is_running, until, until_any, until_gone};

@@ -92,6 +92,25 @@ pub async fn while_operators_are_killed<T>(
     Ok(done)
 }
 
+/// Kills all operators now, and waits until a new one is leader.
+pub async fn restart_operators(client: &Client) -> anyhow::Result<()> {
+    let operators = Api::<Pod>::namespaced(client.clone(), NAMESPACE);
+    let leases = Api::<Lease>::namespaced(client.clone(), NAMESPACE);
+    let before = holder(&leases.get(LEASE).await?);
+    let (at_once, all) = (
+        DeleteParams::default().grace_period(0),
+        ListParams::default().labels(LABELS),
+    );
+    operators.delete_collection(&at_once, &all).await?;
+    let another = |lease: &Lease| {
+        let now = holder(lease).filter(|name| !name.is_empty());
+        now.is_some() && now != before
+    };
+    let what = "to have another holder";
+    until(&leases, LEASE, what, TAKEN_LIMIT, another).await?;
+    Ok(())
+}
+
 /// Starts to kill operators, unless that has started already.
 pub fn begin_killing(seed: u64) {
     static BEGUN: Once = Once::new();
