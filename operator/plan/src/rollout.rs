@@ -35,7 +35,7 @@ const FAILED_REQUESTS_PERCENT: u64 = 5;
 /// one of them is a rollback. A complete rollback drops the later ones, so they get a canary again.
 pub fn rolled_out(desired: &DesiredState, observed: &ObservedState) -> Vec<Revision> {
     let mut all = desired.rolled_out.clone();
-    if let Some(common) = common_revision(observed, &Members::of(desired, observed)) {
+    if let Some(common) = common_revision(desired, observed, &Members::of(desired, observed)) {
         match all.iter().position(|known| known == common) {
             Some(index) => all.truncate(index + 1),
             None => all.push(common.clone()),
@@ -55,7 +55,7 @@ pub fn candidate(desired: &DesiredState, observed: &ObservedState) -> Option<Can
 }
 
 /// The revision that each member has, and has been ready with.
-fn common_revision<'a>(observed: &ObservedState, members: &Members<'a>) -> Option<&'a Revision> {
+fn common_revision<'a>(desired: &DesiredState, observed: &ObservedState, members: &Members<'a>) -> Option<&'a Revision> {
     let ready = members.staying().find(|member| member.ready())?;
     let revision = &ready.pod?.revision;
     let has_run = |member: &Member<'_>| {
@@ -63,8 +63,10 @@ fn common_revision<'a>(observed: &ObservedState, members: &Members<'a>) -> Optio
             && member.pod.is_none_or(|pod| pod.revision == *revision)
             && (member.ready() || member.has_been_ready())
     };
-    // A restore in place can be withdrawn. The old cluster then needs its own stable revision.
-    (observed.replacing.is_none() && members.staying().all(has_run)).then_some(revision)
+    // A canary must not become the stable revision because all others are lost. A restore in place can
+    // be withdrawn, and the old cluster then needs its own stable revision.
+    let is_complete = members.staying().count() >= desired.nodes as usize && observed.replacing.is_none();
+    (is_complete && members.staying().all(has_run)).then_some(revision)
 }
 
 /// The state of the rollout in one plan.
@@ -91,7 +93,7 @@ impl<'a> Rollout<'a> {
             verdict: None,
             contradiction: contradiction(desired, observed, members),
         };
-        let stable = common_revision(observed, members).or(desired.stable());
+        let stable = common_revision(desired, observed, members).or(desired.stable());
         if !stable.is_some_and(|stable| desired.matches(stable)) {
             rollout.verdict = Some(rollout.judge());
         }
