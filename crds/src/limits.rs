@@ -16,6 +16,8 @@ pub const SPEC_VALUES_MAX: usize = 2_000;
 pub const NODES_MAX: u32 = 100;
 /// Maximum number of shards.
 pub const SHARDS_MAX: u32 = 4_095;
+/// Maximum of `spec.shardsPerNode`. With the most nodes, it leaves most shard IDs for other splits.
+pub const SHARDS_PER_NODE_MAX: u32 = 16;
 /// Maximum number of replicas of a shard.
 pub const REPLICATION_FACTOR_MAX: u32 = 7;
 /// Bounds of `failureReplacement.after`.

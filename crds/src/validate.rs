@@ -24,7 +24,8 @@ use crate::cluster::{
 use crate::limits::{
     ARCHIVE_INTERVAL_MIN, FINALIZE_AFTER_MAX, NAME_BYTES_MAX, NODES_MAX, OFFLOAD_AFTER_MIN,
     OVERLAP_MAX, REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN, REPLICATION_FACTOR_MAX,
-    SESSION_TTL_MAX, SESSION_TTL_MIN, SHARDS_MAX, UPLOAD_BYTES_MAX, URL_TTL_MAX, URL_TTL_MIN,
+    SESSION_TTL_MAX, SESSION_TTL_MIN, SHARDS_MAX, SHARDS_PER_NODE_MAX, UPLOAD_BYTES_MAX,
+    URL_TTL_MAX, URL_TTL_MIN,
 };
 use crate::quantity;
 use crate::schedule::Schedule;
@@ -138,6 +139,12 @@ fn check_counts(spec: &ImClusterSpec, check: &mut impl FnMut(bool, &'static str,
             .is_none_or(|shards| (1..=SHARDS_MAX).contains(&shards)),
         "spec.shards",
         "must be from 1 to 4095",
+    );
+    check(
+        spec.shards_per_node
+            .is_none_or(|shards| (1..=SHARDS_PER_NODE_MAX).contains(&shards)),
+        "spec.shardsPerNode",
+        "must be from 1 to 16",
     );
 }
 

@@ -1,13 +1,13 @@
 //! Caches data of an ImCluster between two reconciliations, to save requests.
 //!
-//! The reconciler hashes the objects that it wants, and skips their requests while the hash is
-//! current. A watch sets `dirty` when another party changes one of them. The *preflight* checks
+//! The reconciler hashes the names of the objects that it wants, and neither reads the CA nor prunes
+//! while that hash is current. [`CheckedObjects`] saves the requests for single objects. A watch sets `dirty` when another party changes one of them. The *preflight* checks
 //! that Pods of a *revision*, a hash of the Pod's settings, can start.
 //!
 //! The cache holds no essential state. After a loss, the operator reads and applies everything once
 //! more.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,7 @@ use carillon_operator_plan::Revision;
 use k8s_openapi::jiff::Timestamp;
 use rand::Rng as _;
 
+use crate::build::kinds::Kind;
 use crate::cluster::Credentials;
 use crate::placement::RepairTimer;
 
@@ -32,6 +33,68 @@ const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(300);
 const RESTORE_AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// Time after which a preflight that passed runs again, while there is work to do.
 const PREFLIGHT_AGAIN_AFTER: Duration = Duration::from_secs(10);
+/// Maximum number of existing objects that one reconciliation checks. The next one continues.
+pub(crate) const CHECKS_MAX: usize = 64;
+
+/// An object that was as the spec wants it.
+pub struct CheckedObject {
+    /// The hash of what the object must contain.
+    pub wanted: String,
+    /// Its version in the watch; `None` for a kind without a watch.
+    pub version: Option<String>,
+    /// The expiry of its certificate, if it has one.
+    pub until_s: Option<i64>,
+}
+
+/// The objects that need no request, so that the requests follow what has changed.
+#[derive(Default)]
+pub struct CheckedObjects {
+    objects: BTreeMap<(Kind, String), (CheckedObject, Instant)>,
+    /// The number of checks in this reconciliation.
+    checks: usize,
+    /// This reconciliation has left objects to the next one.
+    pub is_unfinished: bool,
+}
+
+impl CheckedObjects {
+    /// Starts the checks of a reconciliation.
+    pub fn begin(&mut self) {
+        (self.checks, self.is_unfinished) = (0, false);
+    }
+
+    /// Drops the objects that have another version by now, or whose check is hours old.
+    pub fn expire(&mut self, version: impl Fn(Kind, &str) -> Option<String>) {
+        self.objects.retain(|(kind, name), (object, when)| {
+            object.version == version(*kind, name) && when.elapsed() < APPLY_AGAIN_AFTER.start
+        });
+    }
+
+    /// Drops the objects that are no longer wanted, so that they are created if they are again.
+    pub fn retain(&mut self, is_wanted: impl Fn(Kind, &str) -> bool) {
+        self.objects
+            .retain(|(kind, name), _| is_wanted(*kind, name));
+    }
+
+    /// Returns the object if it was checked for this content.
+    pub fn get(&self, kind: Kind, name: &str, wanted: &str) -> Option<&CheckedObject> {
+        let (object, _) = self.objects.get(&(kind, name.to_owned()))?;
+        (object.wanted == wanted).then_some(object)
+    }
+
+    /// Whether an object must wait for the next reconciliation. A missing one never does, because a
+    /// new Pod may need it.
+    pub fn defers(&mut self, exists: bool) -> bool {
+        let defers = exists && self.checks >= CHECKS_MAX;
+        self.is_unfinished |= defers;
+        defers
+    }
+
+    /// Records a successful check. Failures do not count, so that they block no other object.
+    pub fn insert(&mut self, kind: Kind, name: String, object: CheckedObject) {
+        self.checks += 1;
+        self.objects.insert((kind, name), (object, Instant::now()));
+    }
+}
 
 /// The hash of the applied objects, and how long it is valid.
 struct AppliedHash {
@@ -51,6 +114,7 @@ pub struct PendingRotation {
 #[derive(Default)]
 pub(crate) struct ApplyCache {
     applied: Option<AppliedHash>,
+    pub objects: CheckedObjects,
     /// When the data that no watch reports was last read.
     pub checked_at: Option<Instant>,
     /// The join token that is in the Secret for new members.
@@ -90,7 +154,7 @@ impl ApplyCache {
             } else {
                 applied.again_after
             };
-            applied.hash == hash && applied.when.elapsed() < after
+            !self.objects.is_unfinished && applied.hash == hash && applied.when.elapsed() < after
         })
     }
 
@@ -119,6 +183,9 @@ impl ApplyCache {
     /// Shortens `after` if a cached value expires earlier.
     /// `after` is the time until the next reconciliation.
     pub fn again_after(&self, after: Duration) -> Duration {
+        if self.objects.is_unfinished {
+            return Duration::ZERO;
+        }
         let mut after = after;
         if let Some(applied) = self.applied.as_ref().filter(|_| self.dirty) {
             after = after.min(RESTORE_AGAIN_AFTER.saturating_sub(applied.when.elapsed()));
@@ -157,6 +224,39 @@ mod tests {
         assert!(!cache.dirty);
         back(&mut cache, APPLY_AGAIN_AFTER.end);
         assert!(!cache.is_current("one"));
+    }
+
+    /// Checks one Service for each body as a reconciliation does. Returns the number of requests.
+    fn requests(checked: &mut CheckedObjects, bodies: &[&str]) -> usize {
+        let (kind, mut requests) = (crate::build::kinds::SERVICE, 0);
+        checked.begin();
+        for (number, body) in bodies.iter().enumerate() {
+            let name = number.to_string();
+            if checked.get(kind, &name, body).is_none() && !checked.defers(true) {
+                let object = CheckedObject {
+                    wanted: (*body).to_owned(),
+                    version: Some("1".to_owned()),
+                    until_s: None,
+                };
+                checked.insert(kind, name, object);
+                requests += 1;
+            }
+        }
+        requests
+    }
+
+    #[test]
+    fn requests_are_bounded_and_follow_what_has_changed() {
+        let (mut checked, mut bodies) = (CheckedObjects::default(), ["old"; 100]);
+        assert_eq!(requests(&mut checked, &bodies), CHECKS_MAX);
+        assert!(checked.is_unfinished && !checked.defers(false));
+        assert_eq!(requests(&mut checked, &bodies), 100 - CHECKS_MAX);
+        assert!(!checked.is_unfinished);
+        bodies[7] = "new";
+        assert_eq!(requests(&mut checked, &bodies), 1);
+        checked.expire(|_, name| (name != "9").then(|| "1".to_owned()));
+        assert_eq!(requests(&mut checked, &bodies), 1, "one was deleted");
+        assert_eq!(requests(&mut checked, &bodies), 0);
     }
 
     #[test]

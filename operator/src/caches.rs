@@ -5,8 +5,9 @@
 //! a name. Lists skip resources that cannot be parsed, so that one of them does not stop the
 //! others.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use carillon_crds::{ImBackup, ImBackupSchedule, ImCluster, ImShard};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
@@ -16,39 +17,82 @@ use kube::runtime::reflector::{ObjectRef, Store};
 
 use crate::build::CLUSTER_LABEL;
 use crate::observe::Objects;
-use crate::queue::Key;
+use crate::queue::{Key, key};
 use crate::specs::StoredCluster;
 
 /// A cache of resources. One that the operator cannot read does not stop the watch.
 pub type Resources<K> = Store<DeserializeGuard<K>>;
+
+/// The objects of a cache by their *group*, such as their ImCluster. Reading a group takes no
+/// longer if there are more groups.
+pub struct Index<K: Resource<DynamicType = ()> + 'static> {
+    cache: Store<K>,
+    group_of: fn(&K) -> Option<Key>,
+    entries: Mutex<IndexEntries<K>>,
+}
+
+/// The group of each object, and the objects by group and key.
+type IndexEntries<K> = (BTreeMap<Key, Key>, BTreeMap<(Key, Key), Arc<K>>);
+
+impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
+    pub fn new(cache: Store<K>, group_of: fn(&K) -> Option<Key>) -> Arc<Index<K>> {
+        Arc::new(Index {
+            cache,
+            group_of,
+            entries: Mutex::default(),
+        })
+    }
+
+    /// Follows the cache after it has added, changed or removed this object.
+    pub fn update(&self, object: &K) {
+        let key = key(object);
+        let mut entries = self.entries.lock().unwrap_or_else(|held| held.into_inner());
+        let (groups, objects) = &mut *entries;
+        if let Some(group) = groups.remove(&key) {
+            objects.remove(&(group, key.clone()));
+        }
+        if let Some(current) = get(&self.cache, &key)
+            && let Some(group) = (self.group_of)(&current)
+        {
+            groups.insert(key.clone(), group.clone());
+            objects.insert((group, key), current);
+        }
+    }
+
+    /// Returns the objects of a group.
+    pub fn get(&self, group: &Key) -> Vec<Arc<K>> {
+        let entries = self.entries.lock().unwrap_or_else(|held| held.into_inner());
+        let from = entries.1.range((group.clone(), Key::default())..);
+        let its = from.take_while(|((found, _), _)| found == group);
+        its.map(|(_, object)| object.clone()).collect()
+    }
+}
 
 #[derive(Clone)]
 pub struct Caches {
     pub clusters: Resources<StoredCluster>,
     pub backups: Resources<ImBackup>,
     pub schedules: Resources<ImBackupSchedule>,
-    pub shards: Resources<ImShard>,
     pub pods: Store<Pod>,
-    pub claims: Store<PersistentVolumeClaim>,
+    pub backups_by_cluster: Arc<Index<DeserializeGuard<ImBackup>>>,
+    pub shards_by_cluster: Arc<Index<DeserializeGuard<ImShard>>>,
+    pub pods_by_cluster: Arc<Index<Pod>>,
+    pub claims_by_cluster: Arc<Index<PersistentVolumeClaim>>,
     /// Kubernetes nodes.
     pub hosts: Store<Node>,
 }
 
 impl Caches {
-    /// Returns the objects of one ImCluster, and all Kubernetes nodes.
+    /// Returns the objects of one ImCluster, and all Kubernetes nodes, on which new members may run.
     /// It selects by label only. The caller must check who owns each object.
     pub fn objects(&self, key: &Key) -> Objects {
-        let is_its = |label: Option<(&str, &str)>| label == Some((key.0.as_str(), key.1.as_str()));
+        let backups = self.backups_by_cluster.get(key).into_iter();
         Objects {
-            pods: self.pods.state_filter(|pod| is_its(cluster_label(pod))),
-            claims: self
-                .claims
-                .state_filter(|claim| is_its(cluster_label(claim))),
+            pods: self.pods_by_cluster.get(key),
+            claims: self.claims_by_cluster.get(key),
             hosts: self.hosts.state(),
-            shards: self
-                .shards
-                .state_filter(|shard| is_its(cluster_label(shard))),
-            backups: self.backups(&key.0, |backup| backup.spec.cluster == key.1),
+            shards: self.shards_by_cluster.get(key),
+            backups: backups.filter_map(|stored| stored.0.clone().ok()).collect(),
         }
     }
 
@@ -89,6 +133,11 @@ pub fn cluster_label<K: Resource>(object: &K) -> Option<(&str, &str)> {
     ))
 }
 
+/// The ImCluster that the label of an object names.
+pub fn cluster_key<K: Resource>(object: &K) -> Option<Key> {
+    cluster_label(object).map(|(namespace, name)| (namespace.to_owned(), name.to_owned()))
+}
+
 /// Returns a namespaced object.
 pub fn get<K>(cache: &Store<K>, (namespace, name): &Key) -> Option<Arc<K>>
 where
@@ -106,4 +155,42 @@ where
     let kind = K::kind(&());
     let log = |error: &_| tracing::error!(%kind, ?key, %error, "cannot read resource");
     found.inspect_err(log).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::ResourceExt as _;
+    use kube::runtime::reflector::store;
+    use kube::runtime::watcher::Event;
+    use serde_json::json;
+
+    use super::*;
+
+    fn pod(namespace: &str, name: &str, cluster: &str) -> Pod {
+        let labels = json!({CLUSTER_LABEL: cluster});
+        let metadata = json!({"namespace": namespace, "name": name, "labels": labels});
+        serde_json::from_value(json!({"metadata": metadata})).expect("a Pod")
+    }
+
+    #[test]
+    fn index_follows_new_relabelled_and_deleted_objects() {
+        let (cache, mut writer) = store::<Pod>();
+        let index = Index::new(cache, cluster_key);
+        let mut watch = |event: fn(Pod) -> Event<Pod>, pod: Pod| {
+            writer.apply_watcher_event(&event(pod.clone()));
+            index.update(&pod);
+        };
+        let names = |cluster: &str| -> Vec<String> {
+            let pods = index.get(&("prod".to_owned(), cluster.to_owned()));
+            pods.iter().map(|pod| pod.name_any()).collect()
+        };
+        watch(Event::Apply, pod("prod", "a", "chat"));
+        watch(Event::Apply, pod("prod", "b", "chat"));
+        watch(Event::Apply, pod("test", "c", "chat"));
+        assert_eq!(names("chat"), ["a", "b"]);
+        watch(Event::Apply, pod("prod", "a", "chat2"));
+        assert_eq!([names("chat"), names("chat2")], [["b"], ["a"]]);
+        watch(Event::Delete, pod("prod", "b", "chat"));
+        assert!(names("chat").is_empty());
+    }
 }

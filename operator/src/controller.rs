@@ -19,7 +19,7 @@ use tracing::Instrument;
 
 use crate::backups::{Backups, SCHEDULE_LABEL};
 use crate::build::kinds::{Kind, WATCHED};
-use crate::caches::{self, Caches, cluster_label};
+use crate::caches::{self, Caches, Index, cluster_key};
 use crate::cluster::Connect;
 use crate::queue::{Key, Limit, key};
 use crate::reconcile::{ReconcileError, Reconciler};
@@ -37,7 +37,7 @@ const BACKUPS_LIMIT: Limit = Limit::Soft(32);
 /// Such a *check* finds complete backups that their store has lost.
 const CHECKS_LIMIT: Limit = Limit::Soft(8);
 /// Maximum number of schedules, and of Pods without a zone, that are handled at a time.
-const SMALL_TASKS_LIMIT: Limit = Limit::Hard(4);
+const SMALL_TASKS_LIMIT: Limit = Limit::Timed(4);
 /// Number of Kubernetes nodes in one page of a list. There may be thousands.
 const PAGE_HOSTS: u32 = 100;
 /// The same for ImShards. They are small, and tenants cannot write them.
@@ -86,8 +86,8 @@ struct Queues {
 
 impl Queues {
     fn touch_cluster_of<K: Resource>(&self, object: &K) {
-        if let Some((namespace, name)) = cluster_label(object) {
-            self.clusters.touch((namespace.to_owned(), name.to_owned()));
+        if let Some(cluster) = cluster_key(object) {
+            self.clusters.touch(cluster);
         }
     }
 
@@ -183,7 +183,7 @@ impl<C: Connect> Controller<C> {
         let check = |key: &Key| backups.begin_check(key);
         let schedule = |key: &Key| backups.begin_schedule(key);
         let zone = |key: &Key| zones::begin(client, &self.caches, key);
-        let (queues, clusters_limit) = (&self.queues, Limit::Hard(self.max_concurrent_reconciles));
+        let (queues, clusters_limit) = (&self.queues, Limit::Timed(self.max_concurrent_reconciles));
         tokio::select! {
             () = stop.cancelled() => {}
             () = queues.clusters.run(clusters_limit, &may_start, &cluster) => {}
@@ -242,7 +242,11 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
     );
 
     let ((backups, writer), to) = (store(), queues.clone());
-    let changed = move |backup: &_| to.backup_changed(backup);
+    let backups_by_cluster = Index::new(backups.clone(), |stored: &DeserializeGuard<ImBackup>| {
+        let backup = stored.0.as_ref().ok()?;
+        Some((backup.namespace()?, backup.spec.cluster.clone()))
+    });
+    let changed = indexing(&backups_by_cluster, move |backup| to.backup_changed(backup));
     watches.cache(
         "ImBackup",
         (scope.api(client), all()),
@@ -262,7 +266,8 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
     );
 
     let ((shards, writer), to) = (store(), queues.clone());
-    let changed = move |shard: &_| to.touch_cluster_of(shard);
+    let shards_by_cluster = Index::new(shards, cluster_key);
+    let changed = indexing(&shards_by_cluster, move |shard| to.touch_cluster_of(shard));
     watches.cache(
         "ImShard",
         (scope.api(client), ours().page_size(PAGE_SHARDS)),
@@ -271,18 +276,11 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
         changed,
     );
 
-    let ((pods, writer), to) = (store(), queues.clone());
-    let changed = move |pod: &_| to.pod_changed(pod);
-    watches.cache(
-        "Pod",
-        (scope.api(client), ours()),
-        writer,
-        watches::trim_pod,
-        changed,
-    );
+    let (pods, pods_by_cluster, hosts) = start_pod_and_host_caches(watches, scope, client, queues);
 
     let ((claims, writer), to) = (store(), queues.clone());
-    let changed = move |claim: &_| to.touch_cluster_of(claim);
+    let claims_by_cluster = Index::new(claims, cluster_key);
+    let changed = indexing(&claims_by_cluster, move |claim| to.touch_cluster_of(claim));
     watches.cache(
         "PersistentVolumeClaim",
         (scope.api(client), ours()),
@@ -291,34 +289,58 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
         changed,
     );
 
-    let hosts = start_host_cache(watches, client, queues, &pods);
-
     Caches {
         clusters,
         backups,
         schedules,
-        shards,
         pods,
-        claims,
+        backups_by_cluster,
+        shards_by_cluster,
+        pods_by_cluster,
+        claims_by_cluster,
         hosts,
     }
 }
 
-/// Starts the watch of Kubernetes nodes. A change of one concerns only the Pods on it, and their clusters.
-fn start_host_cache(
+/// Updates the index before `changed` queues a reconciliation that reads it.
+fn indexing<K, F>(index: &Arc<Index<K>>, changed: F) -> impl Fn(&K) + use<K, F>
+where
+    K: Resource<DynamicType = ()> + Clone,
+    F: Fn(&K),
+{
+    let index = index.clone();
+    move |object| {
+        index.update(object);
+        changed(object);
+    }
+}
+
+/// Starts the watches of Pods and of Kubernetes nodes. A change of such a node concerns only the
+/// Pods on it, and their clusters.
+fn start_pod_and_host_caches(
     watches: &Watches,
+    scope: &Scope,
     client: &Client,
     queues: &Arc<Queues>,
-    pods: &Store<Pod>,
-) -> Store<Node> {
-    let ((hosts, writer), to, all_pods) = (store(), queues.clone(), pods.clone());
+) -> (Store<Pod>, Arc<Index<Pod>>, Store<Node>) {
+    let ((pods, writer), to) = (store::<Pod>(), queues.clone());
+    let by_cluster = Index::new(pods.clone(), cluster_key);
+    // A Kubernetes node has no namespace.
+    let by_host = Index::new(pods.clone(), |pod: &Pod| {
+        Some((String::new(), pod.spec.as_ref()?.node_name.clone()?))
+    });
+    let changed = indexing(&by_host, move |pod| to.pod_changed(pod));
+    watches.cache(
+        "Pod",
+        (scope.api(client), ours()),
+        writer,
+        watches::trim_pod,
+        indexing(&by_cluster, changed),
+    );
+
+    let ((hosts, writer), to) = (store(), queues.clone());
     let changed = move |host: &Node| {
-        let is_there = |pod: &Pod| {
-            pod.spec
-                .iter()
-                .any(|spec| spec.node_name == host.metadata.name)
-        };
-        for pod in all_pods.state_filter(is_there) {
+        for pod in by_host.get(&key(host)) {
             to.pod_changed(&pod);
         }
     };
@@ -329,5 +351,5 @@ fn start_host_cache(
         watches::trim_host,
         changed,
     );
-    hosts
+    (pods, by_cluster, hosts)
 }

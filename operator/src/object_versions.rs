@@ -75,6 +75,12 @@ impl ObjectVersions {
         self.set(kind, meta);
     }
 
+    /// Returns the fingerprint of an object, if it is known to exist.
+    pub fn version(&self, kind: Kind, namespace: &str, name: &str) -> Option<String> {
+        let name = (kind.plural, namespace.to_owned(), name.to_owned());
+        Some(self.entries().get(&name)?.fingerprint.clone())
+    }
+
     /// Records that the operator is about to delete an object.
     pub fn drops(&self, kind: Kind, namespace: &str, name: &str) {
         let name = (kind.plural, namespace.to_owned(), name.to_owned());

@@ -85,7 +85,8 @@ pub struct Options {
     cluster_domain: Option<String>,
     /// Maximum number of clusters to reconcile at once
     ///
-    /// The clusters of one namespace get at most half of it.
+    /// The clusters of one namespace get at most half of it. A cluster that takes longer than
+    /// half a second does not count, so that it delays no other one.
     #[arg(
         long,
         env = "CARILLON_OPERATOR_MAX_CONCURRENT_RECONCILES",

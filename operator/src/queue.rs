@@ -7,7 +7,8 @@
 //!
 //! Invariants: a resource has at most one reconciliation at a time. If it changes during the
 //! reconciliation, another one follows. No namespace takes more than half of the slots that the
-//! others leave. Under a soft [`Limit`], tenants whose work hangs never delay another one.
+//! others leave. Under a soft [`Limit`], tenants whose work hangs never delay another one. Under a
+//! timed one, a resource that hangs holds a slot only once, for `SLOT_TIME`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -27,21 +28,26 @@ pub fn key<K: ResourceExt>(object: &K) -> Key {
 const GATHER: Duration = Duration::from_millis(300);
 /// Minimum and maximum delay after a failure.
 const BACKOFF: Backoff = Backoff::from_millis(1_000, 60_000);
+/// A reconciliation that takes longer is *slow*. It mostly waits, so it needs no slot.
+const SLOT_TIME: Duration = Duration::from_millis(500);
+/// While this many slow reconciliations run, resources whose last one was slow wait.
+const SLOW_MAX: usize = 256;
 
 /// The number of reconciliations that run at a time.
 #[derive(Debug, Clone, Copy)]
 pub enum Limit {
-    /// At most this many. For work with a short timeout.
-    Hard(usize),
+    /// At most this many, apart from slow ones. For work with a short timeout.
+    Timed(usize),
     /// Beyond this many, only a namespace without a slot gets one. For work that may take hours.
     Soft(usize),
 }
 
 impl Limit {
-    /// The free slots for [`Queue::take`], while this many are taken.
-    pub fn free_slots(self, taken: usize) -> usize {
+    /// The free slots for slow or for other reconciliations, while this many of them run.
+    fn free_slots(self, is_slow: bool, taken: usize) -> usize {
         match self {
-            Limit::Hard(slots) => slots.saturating_sub(taken),
+            Limit::Timed(_) if is_slow => SLOW_MAX.saturating_sub(taken),
+            Limit::Timed(slots) => slots.saturating_sub(taken),
             Limit::Soft(slots) => slots.saturating_sub(taken).max(1),
         }
     }
@@ -50,9 +56,23 @@ impl Limit {
 struct Entry {
     due: Instant,
     failures: u32,
-    running: bool,
+    /// The start of the running reconciliation.
+    started: Option<Instant>,
+    /// The last reconciliation was slow.
+    was_slow: bool,
     /// The resource has changed during its running reconciliation.
     touched: bool,
+}
+
+impl Entry {
+    fn has_overrun(&self, now: Instant) -> bool {
+        self.started.is_some_and(|at| now >= at + SLOT_TIME)
+    }
+
+    /// Whether the running or the next reconciliation counts as slow.
+    fn is_slow(&self, now: Instant, limit: Limit) -> bool {
+        matches!(limit, Limit::Timed(_)) && (self.was_slow || self.has_overrun(now))
+    }
 }
 
 #[derive(Default)]
@@ -67,10 +87,11 @@ impl Queue {
         let entry = self.entries.entry(key).or_insert(Entry {
             due,
             failures: 0,
-            running: false,
+            started: None,
+            was_slow: false,
             touched: false,
         });
-        entry.touched |= entry.running;
+        entry.touched |= entry.started.is_some();
         // A change after a failure is tried after `GATHER`, without the back-off. Further changes
         // never postpone a reconciliation.
         entry.due = entry.due.min(due);
@@ -82,33 +103,42 @@ impl Queue {
 
     /// Returns the resources that may take one of the free slots, each with the slots that its
     /// namespace has and the time at which it is due.
-    fn waiting(&self, free_slots: usize) -> impl Iterator<Item = (usize, Instant, &Key)> {
-        let mut slots = BTreeMap::<&str, usize>::new();
-        for (key, _) in self.entries.iter().filter(|(_, entry)| entry.running) {
-            *slots.entry(key.0.as_str()).or_default() += 1;
+    fn waiting(&self, now: Instant, limit: Limit) -> impl Iterator<Item = (usize, Instant, &Key)> {
+        // Slow reconciliations have slots of their own, which namespaces share in the same way.
+        let (mut all, mut slots) = ([0, 0], BTreeMap::<(bool, &str), usize>::new());
+        for (key, entry) in self.entries.iter().filter(|(_, one)| one.started.is_some()) {
+            let is_slow = entry.is_slow(now, limit);
+            all[usize::from(is_slow)] += 1;
+            *slots.entry((is_slow, key.0.as_str())).or_default() += 1;
         }
         self.entries.iter().filter_map(move |(key, entry)| {
-            let taken = slots.get(key.0.as_str()).copied().unwrap_or_default();
+            let is_slow = entry.is_slow(now, limit);
+            let taken = slots.get(&(is_slow, key.0.as_str())).copied().unwrap_or(0);
+            let free_slots = limit.free_slots(is_slow, all[usize::from(is_slow)]);
             // A namespace gets a slot only while it has fewer than are free. Alone, it so gets 4 of
             // 8. With the one free slot of a soft limit, only a namespace without any passes.
-            (!entry.running && taken < free_slots).then_some((taken, entry.due, key))
+            (entry.started.is_none() && taken < free_slots).then_some((taken, entry.due, key))
         })
     }
 
     /// Returns a resource that is due, and marks it as running. The namespace with the fewest slots
     /// comes first.
-    pub fn take(&mut self, now: Instant, free_slots: usize) -> Option<Key> {
-        let due = self.waiting(free_slots).filter(|(_, due, _)| *due <= now);
+    pub fn take(&mut self, now: Instant, limit: Limit) -> Option<Key> {
+        let due = self.waiting(now, limit).filter(|(_, due, _)| *due <= now);
         // The tuples compare by slots, then by due time, then by key.
         let key = due.min().map(|(_, _, key)| key.clone())?;
         let entry = self.entries.get_mut(&key)?;
-        (entry.running, entry.touched) = (true, false);
+        (entry.started, entry.touched) = (Some(now), false);
         Some(key)
     }
 
-    /// Returns the time at which the next one is due that may take one of the free slots.
-    pub fn next_due(&self, free_slots: usize) -> Option<Instant> {
-        self.waiting(free_slots).map(|(_, due, _)| due).min()
+    /// Returns the time at which a resource that may take a free slot is due, or at which a
+    /// reconciliation becomes slow and frees its slot.
+    pub fn next_due(&self, now: Instant, limit: Limit) -> Option<Instant> {
+        let prompt = self.entries.values().filter(|one| !one.is_slow(now, limit));
+        let freed = prompt.filter_map(|entry| Some(entry.started? + SLOT_TIME));
+        let due = self.waiting(now, limit).map(|(_, due, _)| due);
+        due.chain(freed.filter(|at| *at > now)).min()
     }
 
     /// Records the end of a reconciliation. `result` is the time until the next one, or `None`
@@ -117,7 +147,7 @@ impl Queue {
         let Some(entry) = self.entries.get_mut(key) else {
             return;
         };
-        entry.running = false;
+        (entry.was_slow, entry.started) = (entry.has_overrun(now), None);
         let after = match result {
             Some(after) => {
                 entry.failures = 0;
@@ -149,7 +179,7 @@ impl Queue {
 mod tests {
     use super::*;
 
-    const SLOTS: usize = 8;
+    const SLOTS: Limit = Limit::Timed(8);
 
     fn key(name: &str) -> Key {
         ("prod".to_owned(), name.to_owned())
@@ -180,21 +210,27 @@ mod tests {
             "it changed during the reconciliation"
         );
         queue.done(&key("chat"), Some(Duration::from_secs(30)), later, 0.5);
-        assert_eq!(queue.next_due(SLOTS), Some(later + Duration::from_secs(30)));
+        assert_eq!(
+            queue.next_due(later, SLOTS),
+            Some(later + Duration::from_secs(30))
+        );
     }
 
     #[test]
     fn namespace_whose_work_hangs_leaves_slots_to_others() {
         let start = Instant::now();
-        let (mut queue, mut free_slots) = (Queue::default(), SLOTS);
+        let (mut queue, mut taken) = (Queue::default(), 0);
         for number in 0..100 {
             queue.touch(key(&number.to_string()), start);
         }
         let now = start + GATHER;
-        while queue.take(now, free_slots).is_some() {
-            free_slots -= 1;
+        while queue.take(now, SLOTS).is_some() {
+            taken += 1;
         }
-        assert_eq!((free_slots, queue.next_due(free_slots)), (SLOTS / 2, None));
+        assert_eq!(
+            (taken, queue.next_due(now, SLOTS)),
+            (4, Some(now + SLOT_TIME))
+        );
         let other = ("other".to_owned(), "chat".to_owned());
         queue.touch(other.clone(), now);
         assert_eq!(queue.take(now + GATHER, SLOTS), Some(other));
@@ -210,16 +246,12 @@ mod tests {
             }
             now += GATHER;
             let before = taken;
-            while queue
-                .take(now, Limit::Soft(SLOTS).free_slots(taken))
-                .is_some()
-            {
+            while queue.take(now, Limit::Soft(8)).is_some() {
                 taken += 1;
             }
             slots.push(taken - before);
         }
         assert_eq!(slots, [4, 2, 1, 1, 1, 1, 1]);
-        assert_eq!(Limit::Hard(SLOTS).free_slots(taken), 0);
     }
 
     #[test]
@@ -238,14 +270,16 @@ mod tests {
                     queue.done(&taken, Some(Duration::from_secs(3_600)), now, 0.5);
                 }
             }
-            let due = queue.next_due(SLOTS).expect("both clusters are queued");
+            let due = queue
+                .next_due(now, SLOTS)
+                .expect("both clusters are queued");
             waits.push((due - now).as_secs());
             now = due;
         }
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60, 60]);
         queue.touch(key("bad"), now - Duration::from_secs(59));
         assert!(
-            queue.next_due(SLOTS) < Some(now),
+            queue.next_due(now, SLOTS) < Some(now),
             "a change is tried at once"
         );
     }

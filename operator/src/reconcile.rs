@@ -68,6 +68,9 @@ const IDLE: Duration = Duration::from_secs(30);
 const BUSY: Duration = Duration::from_secs(3);
 /// Interval between two attempts with settings that the cluster rejects, without other work.
 const REJECTED: Duration = Duration::from_secs(10);
+/// Time after the start of a reconciliation at which its writes end. The controller's timeout is
+/// later, so that the status is still written.
+const WRITES_TIMEOUT: Duration = Duration::from_secs(70);
 /// Maximum length of the text about an invalid spec, in characters. It quotes the spec's keys.
 const MISTAKE_MAX: usize = 800;
 
@@ -91,6 +94,10 @@ pub enum ReconcileError {
     MissingApi(&'static str),
     #[error("the cluster keeps its settings, because it rejects those of the spec: {0}")]
     SettingsRejected(String),
+    #[error(
+        "the changes took more than {WRITES_TIMEOUT:?}, and the operator continues them; if this lasts, check the API server and its admission webhooks"
+    )]
+    Unfinished,
     #[error("this operator is not the leader")]
     NotLeading,
 }
@@ -326,6 +333,7 @@ impl<C: Connect> Reconciler<C> {
         let namespace = cluster.namespace().unwrap_or_default();
         let cache = self.cache(&namespace, &name);
         let mut cache = cache.lock().await;
+        let deadline = tokio::time::Instant::now() + WRITES_TIMEOUT;
 
         // The namespace is being deleted, and so will the ImCluster be. A watch reports that.
         // The UID tells it from a later ImCluster of the same name.
@@ -371,8 +379,9 @@ impl<C: Connect> Reconciler<C> {
         let result = if desired.paused {
             Ok(())
         } else {
-            self.apply_plan(&inputs, desired, &planned, &mut cache)
-                .await
+            let applied = self.apply_plan(&inputs, desired, &planned, &mut cache);
+            let applied = tokio::time::timeout_at(deadline, applied).await;
+            applied.unwrap_or(Err(ReconcileError::Unfinished))
         };
         let claims = self.update_claim_metadata(cluster, objects, &mut cache);
         // The first error wins.

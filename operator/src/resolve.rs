@@ -169,6 +169,7 @@ fn placement(context: &Context<'_>) -> Placement {
             concurrent_moves_max: rebalancing.max_moves,
             concurrent_moves_per_node_max: rebalancing.max_moves_per_node.or(only_one),
         },
+        shards_per_node: spec.shards_per_node,
         rules: rules.map(|one| (one.name.clone(), rule(one))).collect(),
         rule_members: rule_members.collect(),
         last_replicas: status.and_then(|status| status.replication_factor),

@@ -20,6 +20,7 @@ use serde_json::json;
 use carillon_operator_plan::MemberName;
 
 use crate::apply::{Applier, ApplyError, check_ownership};
+use crate::apply_cache::{CheckedObject, CheckedObjects};
 use crate::build::kinds::{Object, SECRET};
 use crate::build::{Context, names};
 use crate::ca::{BUNDLE, CERTIFICATE, CaState, CertificateAuthority, KEY, text};
@@ -250,12 +251,13 @@ impl<'a> Secrets<'a> {
     }
 
     /// Issues missing and due leaf certificates, and writes the current trust bundle beside all of
-    /// them.
+    /// them. It skips the Secrets of members that are in `checked`, or that `checked` defers.
     pub async fn issue_leaf_certificates(
         &self,
         ca_secret: &CaSecret,
         members: &[MemberName],
         cluster_domain: &str,
+        checked: &mut CheckedObjects,
     ) -> Result<Certificates, SecretsError> {
         let cluster = names::cluster(self.context.namespace, self.context.name);
         let mut renewed = Vec::new();
@@ -272,25 +274,53 @@ impl<'a> Secrets<'a> {
         let operator = operator.ok_or(SecretsError::CannotIssue)?;
         let mut earliest_expiry_s = tls::validity(&operator.certificate)?.until_s;
 
+        let issuing = &ca_secret.ca_state.issuing.issued;
+        let owner = &self.context.cluster.metadata.uid;
+        let shared = json!([owner, issuing.certificate, ca_secret.ca_state.bundle()]);
         for member in members {
             let subject = Subject {
                 uri: tls::node_uri(&cluster, member.as_str()),
                 hosts: hosts(self.context, member, cluster_domain),
             };
             let name = names::member_tls(member);
+            let wanted = crate::build::hash(json!([shared, subject.hosts]).to_string().as_bytes());
+            if let Some(known) = checked.get(SECRET, &name, &wanted) {
+                earliest_expiry_s = earliest_expiry_s.min(known.until_s.unwrap_or(i64::MAX));
+                continue;
+            }
+            // The version from before the read, so that no later change counts as checked.
+            let version = self
+                .applier
+                .known
+                .version(SECRET, self.context.namespace, &name);
+            if checked.defers(version.is_some()) {
+                continue;
+            }
             match self
-                .update_leaf(ca_secret, name, &subject, &mut renewed)
+                .update_leaf(ca_secret, name.clone(), &subject, &mut renewed)
                 .await?
             {
                 Some(leaf) => {
                     let ends_s = tls::validity(&leaf.certificate)?.until_s;
                     earliest_expiry_s = earliest_expiry_s.min(ends_s);
+                    // Without a version, the deletion of the Secret would not show.
+                    if version.is_some() {
+                        let until_s = Some(ends_s);
+                        checked.insert(
+                            SECRET,
+                            name,
+                            CheckedObject {
+                                wanted,
+                                version,
+                                until_s,
+                            },
+                        );
+                    }
                 }
                 None => lacking.push(member.clone()),
             }
         }
 
-        let issuing = &ca_secret.ca_state.issuing.issued;
         Ok(Certificates {
             ca_expires_s: tls::validity(&issuing.certificate)?.until_s,
             earliest_expiry_s,

@@ -197,18 +197,17 @@ impl Watches {
                 let is_listed = matches!(event, Event::InitDone);
                 let before = if is_listed { cache.state() } else { Vec::new() };
                 writer.apply_watcher_event(&event);
-                // Each retry of a failed list repeats its first events, so they show no recovery.
-                if !matches!(event, Event::Init | Event::InitApply(_)) {
-                    telemetry.watch_works(kind, is_listed);
-                }
                 match &event {
                     Event::Apply(object) | Event::Delete(object) => changed(object),
                     Event::InitDone => before
                         .iter()
                         .chain(&cache.state())
                         .for_each(|object| changed(object)),
-                    Event::Init | Event::InitApply(_) => {}
+                    // Each retry of a failed list repeats these events, so they show no recovery.
+                    Event::Init | Event::InitApply(_) => continue,
                 }
+                // Last, because reconciliations start after it, and `changed` fills the indexes.
+                telemetry.watch_works(kind, is_listed);
             }
         });
     }

@@ -30,6 +30,11 @@ pub struct WorkQueue {
     touched: Notify,
 }
 
+/// The time of the runtime, which tests can pause.
+fn now() -> Instant {
+    tokio::time::Instant::now().into_std()
+}
+
 impl WorkQueue {
     fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(|held| held.into_inner())
@@ -37,7 +42,7 @@ impl WorkQueue {
 
     /// Records that a resource or one of its objects has changed.
     pub fn touch(&self, key: Key) {
-        self.queue().touch(key, Instant::now());
+        self.queue().touch(key, now());
         self.touched.notify_one();
     }
 
@@ -61,15 +66,15 @@ impl WorkQueue {
     ) {
         let mut running: JoinSet<(Key, Option<Duration>)> = JoinSet::new();
         loop {
-            let mut wake_at = Instant::now() + LEADS_POLL;
-            while may_start() && limit.free_slots(running.len()) > 0 {
+            let mut wake_at = now() + LEADS_POLL;
+            while may_start() {
                 // Hold the lock through `begin`. Otherwise a watch could report a recreated
                 // resource after `begin` has found none, and `remove` would drop that report.
                 let mut queue = self.queue();
-                let free_slots = limit.free_slots(running.len());
-                let Some(key) = queue.take(Instant::now(), free_slots) else {
+                let at = now();
+                let Some(key) = queue.take(at, limit) else {
                     wake_at = queue
-                        .next_due(free_slots)
+                        .next_due(at, limit)
                         .map_or(wake_at, |due| due.min(wake_at));
                     break;
                 };
@@ -89,7 +94,7 @@ impl WorkQueue {
                 // No task gives an error here, because each catches its panic.
                 Some(Ok((key, result))) = running.join_next() => {
                     let jitter = rand::rng().random::<f64>();
-                    self.queue().done(&key, result, Instant::now(), jitter);
+                    self.queue().done(&key, result, now(), jitter);
                 }
             }
         }
@@ -111,10 +116,60 @@ mod tests {
         };
         let twice = async { attempts.recv().await.and(attempts.recv().await) };
         tokio::select! {
-            () = queue.run(Limit::Hard(1), &|| true, &begin) => unreachable!(),
+            () = queue.run(Limit::Timed(1), &|| true, &begin) => unreachable!(),
             retried = tokio::time::timeout(Duration::from_secs(30), twice) => {
                 assert_eq!(retried, Ok(Some(())));
             }
+        }
+    }
+
+    /// Runs 500 clusters, of which each fifth hangs from `HANG_FROM` on. Returns the longest time
+    /// by which a healthy one was late from then on.
+    async fn longest_delay(namespaces: usize) -> Duration {
+        const HANG_FROM: Duration = Duration::from_secs(300);
+        const TIMEOUT: Duration = Duration::from_secs(90);
+        const INTERVAL: Duration = Duration::from_secs(30);
+        const WORK: Duration = Duration::from_millis(50);
+        let (queue, start) = (WorkQueue::default(), now());
+        // The time at which each cluster is due at the latest, with the jitter.
+        let (due, longest) = (Mutex::new(vec![start; 500]), Mutex::new(Duration::ZERO));
+        for number in 0..500 {
+            queue.touch(((number % namespaces).to_string(), number.to_string()));
+        }
+        let begin = |key: &Key| -> Option<Reconciliation> {
+            let number: usize = key.1.parse().expect("a number");
+            let is_failing = now() >= start + HANG_FROM;
+            let hangs = is_failing && number.is_multiple_of(5);
+            let next = now() + WORK + INTERVAL.mul_f64(1.1);
+            let was_due = std::mem::replace(&mut due.lock().expect("a lock")[number], next);
+            if is_failing && !hangs {
+                let mut longest = longest.lock().expect("a lock");
+                *longest = now().saturating_duration_since(was_due).max(*longest);
+            }
+            Some(Box::pin(async move {
+                tokio::time::sleep(if hangs { TIMEOUT } else { WORK }).await;
+                (!hangs).then_some(INTERVAL)
+            }))
+        };
+        let run = queue.run(Limit::Timed(8), &|| true, &begin);
+        let ended = tokio::time::timeout(HANG_FROM + 2 * TIMEOUT, run).await;
+        assert!(ended.is_err());
+
+        // A cluster that never ran again is late, too.
+        let due = due.lock().expect("a lock");
+        let healthy = (0..500_usize).filter(|number| !number.is_multiple_of(5));
+        let waiting = healthy.map(|number| now().saturating_duration_since(due[number]));
+        waiting.fold(*longest.lock().expect("a lock"), Duration::max)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn healthy_clusters_keep_their_interval_when_100_of_500_hang() {
+        for namespaces in [1, 7, 500] {
+            let delay = longest_delay(namespaces).await;
+            assert!(
+                delay < Duration::from_secs(3),
+                "{delay:?} in {namespaces} namespaces"
+            );
         }
     }
 }

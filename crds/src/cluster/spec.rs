@@ -99,11 +99,17 @@ pub struct ImClusterSpec {
     pub replication_factor: u32,
     /// Number of shards. After a change, the cluster splits or merges shards while it serves. It has
     /// more if shards are too large or too busy (see placement.splitting), or isolated by a rule.
-    /// With more than six nodes, set twice their number. If unset, a cluster keeps its number, and
+    /// With shardsPerNode, it is only a lower bound. If both are unset, a cluster keeps its number, and
     /// a new one gets twice the replicationFactor, or more on nodes with more than five cores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 4095))]
     pub shards: Option<u32>,
+    /// Lets the shards grow with the nodes: the cluster splits shards until it has this many for
+    /// each node that has joined, up to placement.splitting.maxShards. 2 suits most clusters. Fewer
+    /// nodes or a lower value merge no shards; for that, remove this field and set shards.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = crate::limits::SHARDS_PER_NODE_MAX))]
+    pub shards_per_node: Option<u32>,
     /// Keeps the customers of your application apart: the tenant of a user or group is its ID before
     /// this character, which is '.', '_' or '-'. It cannot be added, changed or removed later. With
     /// spec.restore, it must be that of the source. If unset, there are no tenants.

@@ -5,6 +5,7 @@ metadata: {name: chat}
 spec:
   version: 0.5.0
   nodes: 3
+  shardsPerNode: 2
   storage: {size: 5Gi}
   search: {enabled: true}
   web: {origins: ["http://localhost:7800"]}

@@ -8,6 +8,7 @@ metadata:
 spec:
   version: 0.5.0
   nodes: 3
+  shardsPerNode: 2
   replicationFactor: 3
   topology:
     zoneKey: topology.kubernetes.io/zone

@@ -6,6 +6,7 @@ metadata:
   name: chat
 spec:
   version: 0.5.0
+  shardsPerNode: 2
   storage:
     size: 20Gi
   auth:

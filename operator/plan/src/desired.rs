@@ -74,6 +74,8 @@ pub enum Role {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Placement {
     pub shards: ShardSettings,
+    /// Raises `shards.shards_min` with the members, and keeps it from falling.
+    pub shards_per_node: Option<u32>,
     /// The rules by name, with the names of their members.
     pub rules: BTreeMap<String, Rule<String>>,
     /// For each name in the rules, the member that has its place now, as after a replacement. It is

@@ -317,6 +317,12 @@ pub struct PlacementState {
     pub is_managed: bool,
     /// The number of replicas of the shard that has the fewest.
     pub replicas_min: u32,
+    /// The cluster's minimum number of shards, also if the operator does not control it.
+    pub shards_min: u32,
+    /// The cluster's maximum number of shards, likewise.
+    pub shards_max: u32,
+    /// The highest minimum for which the remaining shard IDs suffice.
+    pub shards_possible: u32,
     /// The work that the settings and the rules require, human-readable. Rebalancing is none.
     pub required_work: Option<String>,
     /// Why the cluster cannot meet a setting or a rule, human-readable.

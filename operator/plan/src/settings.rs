@@ -10,6 +10,7 @@
 //! * The replication factor rises only when enough members serve.
 //! * While the spec names a member or a zone that the cluster does not have, only the settings of
 //!   the replacement of lost nodes and of upgrades change.
+//! * With shards per node, the minimum of shards falls only to meet a lower maximum of the spec.
 //! * A standby gets no setting that splits or merges shards.
 //! * The plan is not empty until the shards meet the settings.
 
@@ -19,7 +20,7 @@ use crate::desired::DesiredState;
 use crate::members::Members;
 use crate::observed::{
     ClusterObservation, ClusterRole, ClusterSettings, MemberName, NodeId, NodeState, ObservedState,
-    Rule,
+    PlacementState, Rule,
 };
 use crate::steps::{BlockerKind, OperationKind, Plan, Step};
 
@@ -121,6 +122,7 @@ impl Capacity {
         // Translate the members of each rule into nodes. A rule keeps its current form until all have one.
         let mut waits_for = None;
         next.shards = desired.placement.shards.clone();
+        next.shards.shards_min = self.shards_min(desired, &cluster.placement);
         next.rules.clear();
         for (name, rule) in &desired.placement.rules {
             let node = |member: &String| self.nodes.get(rule_members.get(member)?).copied();
@@ -163,6 +165,22 @@ impl Capacity {
             ));
         }
         (next, waits_for.map(|reason| (BlockerKind::Placing, reason)))
+    }
+
+    /// The minimum number of shards. The cluster's own minimum is the high-water mark, so that
+    /// survives the loss of the status and of the ImCluster.
+    fn shards_min(&self, desired: &DesiredState, current: &PlacementState) -> Option<u32> {
+        let spec = &desired.placement.shards;
+        let Some(per_node) = desired.placement.shards_per_node else {
+            return spec.shards_min;
+        };
+        // Only members that have joined count, so a mistyped number of nodes splits little.
+        let nodes = desired.nodes.min(self.nodes.len() as u32);
+        // The cluster would reject a minimum beyond its limits, and all other settings with it.
+        let grown = (per_node * nodes).min(current.shards_possible);
+        let max = spec.shards_max.unwrap_or(current.shards_max);
+        let kept = grown.max(current.shards_min).min(max);
+        Some(kept.max(spec.shards_min.unwrap_or(1)))
     }
 
     /// Describes the first member or zone of the spec that the cluster does not have.

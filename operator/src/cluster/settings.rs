@@ -6,6 +6,7 @@
 //! operator would send it without end.
 
 use carillon_crds::cluster::RemainingWork;
+use carillon_crds::limits::SHARDS_MAX;
 use carillon_crds::quantity;
 use carillon_operator_plan::{
     ClusterSettings, NodeId, PlacementState, Rule, ShardSettings, Subject,
@@ -124,6 +125,7 @@ pub fn placement(
     shards: &[proto::ShardStatus],
 ) -> PlacementState {
     let managed = parse(addresses, all);
+    let last_id = shards.iter().map(|shard| shard.shard_id).max();
     // Shard 0 is the meta group, which the replication factor does not govern.
     let shards = shards.iter().filter(|shard| shard.shard_id != 0);
     let replicas: Vec<u32> = shards
@@ -132,7 +134,13 @@ pub fn placement(
     let mut unmet = cluster.placement.iter().flat_map(|work| &work.unmet);
     // A goal without a rule is a setting. An administrator's rule must not block the ImCluster.
     let unmet = unmet.find(|goal| goal.rule.is_empty() || managed.rules.contains_key(&goal.rule));
+    // Each split takes a new ID, and a rule that isolates a slot needs up to two.
+    let ids_left = SHARDS_MAX.saturating_sub(last_id.unwrap_or_default());
+    let for_rules = 2 * all.rules.iter().filter(|rule| rule.isolate).count() as u32;
     PlacementState {
+        shards_min: all.shards_min,
+        shards_max: all.shards_max,
+        shards_possible: (replicas.len() as u32 + ids_left).saturating_sub(for_rules),
         is_managed: own_manager(addresses, all).is_some(),
         replicas_min: replicas.iter().copied().min().unwrap_or_default(),
         required_work: required_work(&managed, all.rebalance, cluster, &replicas),

@@ -46,13 +46,25 @@ impl<C: Connect> Reconciler<C> {
             self.must_lead()?;
             let mut ca_secret = secrets.ca_state().await?;
             let made = secrets
-                .issue_leaf_certificates(&ca_secret, members, &self.cluster_domain)
+                .issue_leaf_certificates(
+                    &ca_secret,
+                    members,
+                    &self.cluster_domain,
+                    &mut cache.objects,
+                )
                 .await?;
             for name in &made.renewed {
                 let note = format!("issued certificate {name}");
                 self.events
                     .normal(context.cluster, "CertificateIssued", &note)
                     .await;
+            }
+            // The status and the rotation need all certificates. The next reconciliation continues.
+            if cache.objects.is_unfinished {
+                let stored = || context.cluster.status.as_ref()?.certificates.clone();
+                cache.certificates = cache.certificates.take().or_else(stored);
+                cache.credentials = Some(made.operator);
+                return Ok(());
             }
 
             // The next step may depend on what the members trust. Then ask them, and decide again.

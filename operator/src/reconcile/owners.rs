@@ -23,6 +23,10 @@ use crate::cluster::Connect;
 use crate::observe::Objects;
 use crate::ownership;
 
+/// Maximum number of Pods that one reconciliation creates. Each takes about 20 requests with its
+/// other objects. Their watch events start the next reconciliation, which continues.
+const CREATED_MAX: usize = 10;
+
 /// The objects that the Pod of a member is or uses.
 fn used_by(
     context: &Context<'_>,
@@ -65,8 +69,8 @@ impl<C: Connect> Reconciler<C> {
         Ok(None)
     }
 
-    /// Removes the steps that create a member whose Pod would use a foreign object. Returns the
-    /// first such object.
+    /// Removes the steps that create a member whose Pod would use a foreign object, and those
+    /// beyond `CREATED_MAX`. Returns the first foreign object.
     pub(super) async fn skip_conflicting_members(
         &self,
         context: &Context<'_>,
@@ -74,12 +78,21 @@ impl<C: Connect> Reconciler<C> {
         set: &VolumeSet,
         planned: &mut Plan,
     ) -> Result<Option<NameConflict>, ApplyError> {
-        let mut first = None;
+        let (mut first, mut created, mut free) = (None, 0, Vec::new());
         for member in planned.created_pods() {
-            let used = used_by(context, files, set, &member);
-            if let Some(conflict) = self.first_conflict(context.cluster, used).await? {
+            if created == CREATED_MAX {
+                planned.skip_creation(&member);
+                continue;
+            }
+            // The members share some of these objects, which need only one read.
+            let mut used = used_by(context, files, set, &member);
+            used.retain(|object| !free.contains(object));
+            if let Some(conflict) = self.first_conflict(context.cluster, used.clone()).await? {
                 planned.skip_creation(&member);
                 first.get_or_insert(conflict);
+            } else {
+                free.extend(used);
+                created += 1;
             }
         }
         Ok(first)

@@ -1,18 +1,20 @@
 //! Applies the objects that the members share: Services, certificates, configuration and policies.
 //!
 //! The reconciler calls this before it runs any step, because new Pods need these objects. It runs
-//! every few seconds, so it skips the requests while a hash of the objects is unchanged. Only a
-//! complete success stores that hash, so each failure is retried.
+//! every few seconds, so it writes only the objects that have changed. It checks the certificates
+//! and prunes only if the set of objects has changed, or another party has changed one. Only a
+//! success is recorded, so each failure is retried.
 //!
 //! Only the leading instance of the operator may write. It can lose the leadership during a
 //! reconciliation, so `must_lead` precedes each group of writes.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
 use super::{Observation, ReconcileError, Reconciler};
-use crate::apply_cache::ApplyCache;
+use crate::apply_cache::{ApplyCache, CheckedObject, CheckedObjects};
 use crate::build::kinds::{Object, POD_MONITOR, SECRET};
 use crate::build::objects::{self, ObjectInputs};
 use crate::build::{Context, console, push};
@@ -22,16 +24,17 @@ use crate::secrets::{self, SecretsError};
 /// Time for which a reconciliation waits for the object store of the log archive.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Hashes everything whose change requires that the objects are applied again.
+/// Hashes everything whose change requires a check of the certificates, or pruning.
 /// `files_in_use` has the hashes of the configurations that Pods use. When the last Pod leaves one,
 /// the result changes, so that `prune_unused` runs and deletes it.
 fn inputs_hash(context: &Context<'_>, all: &[Object], files_in_use: &[String]) -> String {
-    let bodies: Vec<&serde_json::Value> = all.iter().map(|object| &object.body).collect();
+    let names: Vec<_> = all.iter().map(|one| (one.kind.kind, &one.name)).collect();
+    let metadata = context.metadata(context.name);
     // The certificates and the VAPID key are not in `all`. They depend on these.
     let spec = &context.cluster.spec;
     let (tls, per_member) = (&spec.tls, &spec.service.per_member);
-    let vapid = push::generated_secret(context);
-    let inputs = json!([bodies, files_in_use, tls, per_member, vapid]);
+    let keys = context.generated_secrets();
+    let inputs = json!([names, metadata, files_in_use, tls, per_member, keys]);
     crate::build::hash(inputs.to_string().as_bytes())
 }
 
@@ -47,6 +50,13 @@ impl<C: Connect> Reconciler<C> {
     ) -> Result<(), ReconcileError> {
         let hash = inputs_hash(context, all, &observation.kubernetes.files);
         let is_current = cache.is_current(&hash);
+        cache.objects.begin();
+        if !is_current {
+            let known = &self.applier.known;
+            cache
+                .objects
+                .expire(|kind, name| known.version(kind, context.namespace, name));
+        }
         let now = Instant::now();
         // No watch reports a change of a provided CA, the join token or the log archive.
         let is_poll_due = !cache.checked_recently();
@@ -82,37 +92,62 @@ impl<C: Connect> Reconciler<C> {
         if is_poll_due && certificates.is_ok() {
             cache.checked_at = Some(now);
         }
-        if is_current {
-            return certificates;
-        }
 
         // Apply the objects even if the certificates have failed: a recreated Pod needs its configuration.
-        self.must_lead()?;
-        let applied = self.apply_each(context, inputs, all).await;
-        certificates?;
-        applied?;
+        let mut keys = Ok(());
+        if !is_current {
+            self.must_lead()?;
+            keys = self.create_vapid_key(context).await;
+            keys = keys.and(self.create_session_key(context).await);
+        }
+        let applied = self.apply_each(context, inputs, all, &mut cache.objects);
+        certificates.and(keys).and(applied.await)?;
 
-        // Only after a success, so that no object is deleted before its replacement exists.
-        self.prune_unused(context, inputs, all).await?;
-        cache.applied(hash);
+        // Only after a complete success, so that no object is deleted before its replacement exists.
+        if !is_current && !cache.objects.is_unfinished {
+            self.prune_unused(context, inputs, all).await?;
+            cache.applied(hash);
+        }
         Ok(())
     }
 
-    /// Creates the generated keys, and applies all objects. Continues after an error, and returns the first.
+    /// Applies the objects that have changed. Continues after an error, and returns the first.
     async fn apply_each(
         &self,
         context: &Context<'_>,
         inputs: &ObjectInputs<'_>,
         all: &[Object],
+        checked: &mut CheckedObjects,
     ) -> Result<(), ReconcileError> {
-        let mut first_error = self.create_vapid_key(context).await.err();
-        if let Err(error) = self.create_session_key(context).await {
-            first_error.get_or_insert(error);
-        }
+        let names: BTreeSet<_> = all.iter().map(|one| (one.kind, &*one.name)).collect();
+        checked.retain(|kind, name| kind == SECRET || names.contains(&(kind, name)));
 
+        let mut first_error = None;
         for object in all {
+            let (kind, name) = (object.kind, &object.name);
+            let version = || self.applier.known.version(kind, context.namespace, name);
             // `missing_kinds` has the optional kinds that the last discovery did not find.
-            match self.applier.apply(context.cluster, object).await {
+            let wanted = json!([object.body, inputs.missing_kinds.contains(&kind)]);
+            let wanted = crate::build::hash(wanted.to_string().as_bytes());
+            if checked.get(kind, name, &wanted).is_some() || checked.defers(version().is_some()) {
+                continue;
+            }
+
+            self.must_lead()?;
+            let result = self.applier.apply(context.cluster, object).await;
+            if result.is_ok() {
+                let (version, until_s) = (version(), None);
+                checked.insert(
+                    kind,
+                    name.clone(),
+                    CheckedObject {
+                        wanted,
+                        version,
+                        until_s,
+                    },
+                );
+            }
+            match result {
                 // `is_overtaken` includes 404, which for an apply means that the kind's API is
                 // missing. Monitoring may be skipped then, but the spec's routes may not.
                 Err(error) if object.kind == POD_MONITOR && error.is_overtaken() => {

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::{ReconcileError, Reconciler};
 use crate::apply;
-use crate::apply_cache::ApplyCache;
+use crate::apply_cache::{ApplyCache, CHECKS_MAX};
 use crate::build::kinds::CLAIM;
 use crate::build::{SPEC_KEYS_ANNOTATION, claim_metadata, hash};
 use crate::cluster::Connect;
@@ -36,7 +36,7 @@ impl<C: Connect> Reconciler<C> {
         let storage = &cluster.spec.storage;
         let has_keys = !storage.labels.is_empty() || !storage.annotations.is_empty();
         let namespace = cluster.namespace().unwrap_or_default();
-        let mut checked = BTreeSet::new();
+        let (mut checked, mut reads) = (BTreeSet::new(), 0);
         for claim in &objects.claims {
             // The annotation lists keys of an earlier spec, which may have to be removed.
             // Claims that are being deleted, or that belong to no member of this cluster, are left
@@ -51,7 +51,13 @@ impl<C: Connect> Reconciler<C> {
             let (name, version) = (claim.name_any(), claim.resource_version());
             let state = json!([name, version, storage.labels, storage.annotations]);
             let state = hash(state.to_string().as_bytes());
-            if !cache.checked_claims.contains(&state)
+            let is_due = !cache.checked_claims.contains(&state);
+            reads += usize::from(is_due);
+            if is_due && reads > CHECKS_MAX {
+                // A later reconciliation continues.
+                continue;
+            }
+            if is_due
                 && let Some(found) = self.applier.check(cluster, CLAIM, &name).await?
                 && let Some(change) = claim_metadata::patch(storage, &found)
             {

@@ -5,8 +5,8 @@ metadata:
   name: chat
 spec:
   version: 0.5.0
-  # Twice the autoscaler's maximum, so that each node can lead shards.
-  shards: 18
+  # The shards grow with the nodes, so that each new node can lead some.
+  shardsPerNode: 2
   storage:
     size: 20Gi
   # The autoscaler compares the CPU time with this request.

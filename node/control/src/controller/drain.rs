@@ -226,7 +226,9 @@ fn restart_violations(
     let meta = &observed.meta;
     if meta.voters.contains(&node_id) {
         let others = meta.voters.iter().filter(|voter| **voter != node_id);
-        let reachable = others.filter(|voter| meta.is_reachable(**voter)).count();
+        // Several nodes may stop at once, so a voter that still answers may be about to go.
+        let stays = |voter: &&NodeId| meta.is_reachable(**voter) && observed.stays_up(**voter);
+        let reachable = others.filter(stays).count();
         check_majority(
             &mut violations,
             crate::map::META_SHARD,

@@ -17,6 +17,7 @@ mod placement_cases;
 mod recovery;
 mod rng;
 mod role_cases;
+mod size_cases;
 mod version_cases;
 mod world;
 

@@ -88,6 +88,8 @@ pub struct World {
     pub ids: invariants::ids::Ids,
     /// Whether steps are delayed, duplicated and dropped.
     pub faulty: bool,
+    /// If set, each slot has this size and no load.
+    pub slot_bytes: Option<u64>,
     pub finished_moves: u64,
     pub finished_merges: u64,
     pub trace: Vec<String>,
@@ -149,6 +151,24 @@ impl World {
                 host.disk_bytes = DISK_RESERVE_BYTES + rng.below(2 * ALL_BYTES);
             }
         }
+        World::of(hosts, (shards, replication_factor), rng, tracing)
+    }
+
+    /// Returns a cluster without faults: three equal hosts in three zones, and six shards.
+    pub fn in_three_zones(seed: u64) -> World {
+        let hosts = (1..=3).map(|number| host(number, number % 3, 1)).collect();
+        let mut world = World::of(hosts, (6, 3), Rng::new(seed), false);
+        world.faulty = false;
+        world
+    }
+
+    fn of(
+        mut hosts: Vec<Host>,
+        (shards, replication_factor): (u32, u32),
+        mut rng: Rng,
+        tracing: bool,
+    ) -> World {
+        let count = hosts.len();
         let mut nodes = Vec::new();
         let mut by_node = BTreeMap::new();
         for (at, host) in hosts.iter_mut().enumerate() {
@@ -234,6 +254,7 @@ impl World {
             merged: BTreeMap::new(),
             ids: invariants::ids::Ids::default(),
             faulty: true,
+            slot_bytes: None,
             finished_moves: 0,
             finished_merges: 0,
             trace: Vec::new(),

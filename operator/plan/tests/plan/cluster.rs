@@ -62,6 +62,9 @@ impl Cluster {
             && self.shards.len() == self.shards_target();
         PlacementState {
             is_managed: self.is_managed,
+            shards_min: self.shards_target() as u32,
+            shards_max: 4_095,
+            shards_possible: 4_095,
             replicas_min: replicas().min().unwrap_or_default() as u32,
             required_work: (!is_done).then(|| "shards change".to_owned()),
             unmet: None,

@@ -130,7 +130,11 @@ fn edit(world: &mut World) {
         7 => world.desired.volume.bytes += 1 << 30,
         8 => apply_invalid_spec(world),
         9 | 10 => change_replication_factor(world),
-        11 => world.desired.placement.shards.shards_min = Some(4 + world.rng.below(8) as u32),
+        11 => {
+            let placement = &mut world.desired.placement;
+            placement.shards.shards_min = Some(4 + world.rng.below(8) as u32);
+            placement.shards_per_node = number.is_multiple_of(2).then_some(2);
+        }
         12 => {
             // The member may not exist.
             let rule = Rule {

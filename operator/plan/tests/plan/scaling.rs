@@ -67,6 +67,24 @@ impl Autoscaled {
 }
 
 #[test]
+fn shards_grow_with_the_nodes_and_never_merge_on_scale_in() {
+    for seed in seeds().into_iter().step_by(FLAPPING_STEP) {
+        let mut world = Autoscaled::new(seed, 0).world;
+        world.desired.placement.shards_per_node = Some(3);
+        for (nodes, shards) in [(6, 18), (3, 18), (5, 18)] {
+            world.desired.nodes = nodes;
+            for _ in 0..FLAPPING_TICKS {
+                let before = world.cluster.shards.len();
+                world.tick();
+                assert!(world.cluster.shards.len() >= before, "{}", world.told());
+            }
+            convergence::check(&mut world);
+            assert_eq!(world.cluster.shards.len(), shards, "seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn flapping_number_of_nodes_causes_no_storm_of_moves() {
     for seed in seeds().into_iter().step_by(FLAPPING_STEP) {
         println!("seed {seed}");

@@ -132,6 +132,9 @@ impl World {
         let Some(slots) = placed.or_else(made) else {
             return 0;
         };
+        if let Some(bytes) = self.slot_bytes {
+            return bytes * u64::from(slots.last.0 + 1 - slots.first.0);
+        }
         let below = |slot: u16| u64::from(slot) * u64::from(slot);
         let part = below(slots.last.0 + 1) - below(slots.first.0);
         part * ALL_BYTES / below(SLOTS)
@@ -140,6 +143,9 @@ impl World {
     /// Returns the load of a shard with noise of at least a fifth. The load itself changes every
     /// [`LOAD_CHANGE_TICKS`].
     pub(super) fn load_per_second(&self, shard_id: ShardId) -> u64 {
+        if self.slot_bytes.is_some() {
+            return 0;
+        }
         let seed = u64::from(shard_id.0) << 32;
         let mut of_shard = Rng::new(seed | (self.now / LOAD_CHANGE_TICKS));
         let load = of_shard.below(LOAD_MAX);

@@ -126,6 +126,7 @@ fn scale_in_spares_the_member_of_a_rule() {
 fn standby_gets_shards_and_rules_after_its_promotion() {
     let (mut spec, mut seen) = (with_rule(3, "chat-1"), observed(3));
     spec.placement.shards.shards_min = Some(12);
+    spec.placement.shards_per_node = Some(8);
     spec.role = Role::Standby;
     cluster(&mut seen).role = ClusterRole::Standby {
         promotion: None,
@@ -137,4 +138,30 @@ fn standby_gets_shards_and_rules_after_its_promotion() {
     assert_eq!(sent(&plan(&spec, &seen)), None);
     cluster(&mut seen).role = ClusterRole::Primary;
     assert!(sent(&plan(&spec, &seen)).is_some());
+}
+
+#[test]
+fn shards_per_node_raise_the_minimum_within_the_limits() {
+    // The spec has nodes, shards and maxShards. The cluster has 5 members, a minimum, a maximum,
+    // and IDs for some shards. Its settings are not managed yet, as for a recreated ImCluster.
+    for (why, (nodes, min, max), current, expected) in [
+        ("grows", (5, None, None), (6, 99, 99), 10),
+        ("only 5 have joined", (50, None, None), (6, 99, 99), 10),
+        ("scale-in", (3, None, None), (48, 99, 99), 48),
+        ("higher spec.shards", (5, Some(16), None), (6, 99, 99), 16),
+        ("lower spec.shards", (5, Some(4), None), (12, 99, 99), 12),
+        ("maxShards", (5, None, Some(8)), (6, 99, 99), 8),
+        ("lowered maxShards", (5, None, Some(8)), (48, 99, 99), 8),
+        ("administrator's maximum", (5, None, None), (6, 7, 99), 7),
+        ("few IDs", (5, None, None), (6, 99, 9), 9),
+    ] {
+        let (mut spec, mut seen) = (desired(nodes), observed(5));
+        spec.placement.shards_per_node = Some(2);
+        let shards = &mut spec.placement.shards;
+        (shards.shards_min, shards.shards_max) = (min, max);
+        let now = &mut cluster(&mut seen).placement;
+        (now.shards_min, now.shards_max, now.shards_possible) = current;
+        let settings = sent(&plan(&spec, &seen)).expect(why);
+        assert_eq!(settings.shards.shards_min, Some(expected), "{why}");
+    }
 }

@@ -113,10 +113,11 @@ fn matches_spec(world: &World) {
         assert_eq!((serving, shard.len()), (factor, factor));
     }
     let shards = world.cluster.shards.len() as u32;
-    assert_eq!(
-        shards,
-        desired.placement.shards.shards_min.unwrap_or(shards)
-    );
+    let shards_min = desired.placement.shards.shards_min;
+    match desired.placement.shards_per_node {
+        Some(each) => assert!(shards >= shards_min.unwrap_or(0).max(each * desired.nodes)),
+        None => assert_eq!(shards, shards_min.unwrap_or(shards)),
+    }
     let rules = &world.cluster.settings.rules;
     assert!(rules.keys().eq(desired.placement.rules.keys()), "{rules:?}");
     for (rule, spec) in rules.values().zip(desired.placement.rules.values()) {
