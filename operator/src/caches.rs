@@ -83,17 +83,21 @@ pub struct Caches {
 }
 
 impl Caches {
-    /// Returns the objects of one ImCluster, and all Kubernetes nodes, on which new members may run.
+    /// Returns the objects of one ImCluster, and their Kubernetes nodes.
     /// It selects by label only. The caller must check who owns each object.
     pub fn objects(&self, key: &Key) -> Objects {
         let backups = self.backups_by_cluster.get(key).into_iter();
-        Objects {
+        let mut objects = Objects {
             pods: self.pods_by_cluster.get(key),
             claims: self.claims_by_cluster.get(key),
-            hosts: self.hosts.state(),
+            hosts: Vec::new(),
             shards: self.shards_by_cluster.get(key),
             backups: backups.filter_map(|stored| stored.0.clone().ok()).collect(),
-        }
+        };
+        let names = objects.host_names().into_iter();
+        let hosts = names.filter_map(|name| self.hosts.get(&ObjectRef::new(name)));
+        objects.hosts = hosts.collect();
+        objects
     }
 
     /// Returns the readable ImClusters of a namespace.
@@ -124,18 +128,11 @@ impl Caches {
     }
 }
 
-/// The namespace of an object, and the ImCluster that its label names.
-pub fn cluster_label<K: Resource>(object: &K) -> Option<(&str, &str)> {
-    let meta = object.meta();
-    Some((
-        meta.namespace.as_ref()?,
-        meta.labels.as_ref()?.get(CLUSTER_LABEL)?,
-    ))
-}
-
 /// The ImCluster that the label of an object names.
 pub fn cluster_key<K: Resource>(object: &K) -> Option<Key> {
-    cluster_label(object).map(|(namespace, name)| (namespace.to_owned(), name.to_owned()))
+    let meta = object.meta();
+    let name = meta.labels.as_ref()?.get(CLUSTER_LABEL)?;
+    Some((meta.namespace.clone()?, name.clone()))
 }
 
 /// Returns a namespaced object.

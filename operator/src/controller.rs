@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use carillon_crds::ImBackup;
+use carillon_crds::{ImBackup, ImCluster};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::core::{DeserializeGuard, DynamicObject, PartialObjectMeta};
 use kube::runtime::reflector::{Store, store};
@@ -26,7 +26,7 @@ use crate::reconcile::{ReconcileError, Reconciler};
 use crate::telemetry::Telemetry;
 use crate::watches::{self, Watches, all, ours};
 use crate::work_queue::{Reconciliation, WorkQueue};
-use crate::{apply, zones};
+use crate::{apply, placement, zones};
 
 /// Timeout of a reconciliation. Its single requests have no timeout.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -202,12 +202,20 @@ impl<C: Connect> Controller<C> {
             return None;
         };
 
-        let objects = self.caches.objects(key);
+        let (mut objects, hosts) = (self.caches.objects(key), self.caches.hosts.clone());
         let reconciler = self.reconciler.clone();
         let telemetry = self.telemetry.clone();
         let span = tracing::info_span!("reconcile", namespace, cluster = name);
         let task = async move {
             let began = Instant::now();
+            // Other Kubernetes nodes matter only if they could improve the spread.
+            let is_spread = |valid: ImCluster| {
+                let places = placement::places(&valid.spec, &objects.hosts);
+                places.zones == valid.spec.replication_factor as usize
+            };
+            if !cluster.valid().is_ok_and(is_spread) {
+                objects.hosts = hosts.state();
+            }
             let reconciliation = reconciler.reconcile(&cluster, &objects);
             let result = match tokio::time::timeout(RECONCILE_TIMEOUT, reconciliation).await {
                 // The queue gets the time until the next run, or `None` to back off.
