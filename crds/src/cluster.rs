@@ -43,6 +43,6 @@ pub use status::{
     OperationStatus, OperationType, ProblemSeverity, ProblemStatus, ScalingState, ScalingStatus,
     ShardsStatus,
 };
-pub use status::{RoleStatus, StandbyStatus, UpgradeStatus};
+pub use status::{ImageStatus, RoleStatus, StandbyStatus, UpgradeStatus};
 pub use web::{Route, Web, WebIngress};
 pub use webhooks::{FailurePolicy, Review, ReviewKind, WebhookEvent, Webhooks};

@@ -21,6 +21,8 @@ pub const REPLICATION_FACTOR_MAX: u32 = 7;
 /// Bounds of `failureReplacement.after`.
 pub const REPLACEMENT_AFTER_MIN: Duration = Duration::from_secs(30);
 pub const REPLACEMENT_AFTER_MAX: Duration = Duration::from_secs(168 * 3600);
+/// Maximum number of entries in `status.images`.
+pub const IMAGES_MAX: usize = 16;
 /// Maximum of `updateStrategy.finalizeAfter`, as in the cluster settings.
 pub const FINALIZE_AFTER_MAX: Duration = Duration::from_secs(28 * 24 * 3600);
 /// Maximum of `tls.rotation.overlap`.

@@ -80,6 +80,8 @@ pub const CLUSTER_ID_ANNOTATION: &str = "carillon.dev/cluster-id";
 pub const WARM_ANNOTATION: &str = "carillon.dev/warm-volume";
 /// On a claim: `spec.topology.nodePool` at its creation.
 pub const NODE_POOL_ANNOTATION: &str = "carillon.dev/node-pool";
+/// In a preflight Pod: the container that reports the release of the image.
+pub const RELEASE_CONTAINER: &str = "carillon-release";
 /// On a claim: the storage class that the operator has asked for, as with [`IMAGE_ANNOTATION`].
 pub const STORAGE_CLASS_ANNOTATION: &str = "carillon.dev/storage-class";
 /// On a claim: the keys of its labels and annotations that come from `spec.storage`, as JSON.

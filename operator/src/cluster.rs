@@ -64,6 +64,8 @@ pub struct ClusterReport {
     pub placement_notes: Vec<String>,
     /// Release and zone of each node.
     pub nodes: BTreeMap<NodeId, (String, String)>,
+    /// The oldest and the newest cluster version of each node that has reported them.
+    pub cluster_versions: BTreeMap<NodeId, (u32, u32)>,
 }
 
 /// The state of one shard.

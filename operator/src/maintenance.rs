@@ -39,7 +39,8 @@ pub fn operator_changes(
         };
         let context = Context {
             cluster: &cluster,
-            version: cluster.spec.version.clone(),
+            // The revisions match only with the same image, and so with the same release.
+            version: context.version.clone(),
             image: images.of(&cluster.spec),
             ..*context
         };

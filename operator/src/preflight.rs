@@ -20,7 +20,7 @@ use crate::apply::api_message;
 use crate::build::config::NodeFiles;
 use crate::build::{Context, names, pod};
 use crate::ca::{CERTIFICATE, KEY};
-use crate::observe;
+use crate::{observe, releases};
 
 /// The scheduler's reasons for a Kubernetes node that cannot take one more Pod. It may still
 /// take a member in place of the old one, so they do not stop a rollout.
@@ -227,9 +227,12 @@ pub fn result(pod: &Pod, may_skip: bool) -> Preflight {
     let container = observe::node_container(pod);
     let exit = container.and_then(|container| container.state.as_ref()?.terminated.as_ref());
     if exit.is_some_and(|exit| exit.exit_code == 0) {
-        return pulled_images(pod);
+        return match pulled_images(pod) {
+            Preflight::Passed if releases::is_awaited(pod) => Preflight::Running,
+            result => result,
+        };
     }
-    // Ignore the other containers. They only pull an image, and fail on purpose.
+    // Ignore the other containers. They only pull an image or report its release, and may fail.
     let mut alone = pod.clone();
     if let Some(status) = &mut alone.status {
         status.container_statuses = Some(Vec::from_iter(container.cloned()));

@@ -20,13 +20,15 @@ use crate::build::{Context, config, pod};
 use crate::cluster::ClusterReport;
 use crate::observe::{self, Kubernetes, Objects};
 use crate::resolve::{self, NodeImages};
-use crate::scaling;
+use crate::{releases, scaling};
 
 /// The changes of the members.
 #[derive(Debug)]
 pub struct Preview {
     /// A restore replaces all members and their data. Nothing else is predicted then.
     pub restores: bool,
+    /// The image has not reported its release, so the operator may still block the change.
+    pub is_image_unknown: bool,
     pub added: Vec<MemberName>,
     pub removed: Vec<MemberName>,
     /// The members that move to another storage class or node pool.
@@ -54,12 +56,15 @@ fn revision(cluster: &ImCluster, spec: &Value) -> Option<Revision> {
         spec: serde_json::from_value(spec.clone()).ok()?,
         ..cluster.clone()
     };
+    let image = NodeImages::default().of(&cluster.spec);
+    let known = cluster.status.as_ref().map(|status| &status.images[..]);
+    let version = releases::version(known.unwrap_or_default(), &image, &cluster.spec.version);
     let context = Context {
         cluster: &cluster,
         name: cluster.metadata.name.as_deref()?,
         namespace: cluster.metadata.namespace.as_deref()?,
-        version: cluster.spec.version.clone(),
-        image: NodeImages::default().of(&cluster.spec),
+        version: version.to_owned(),
+        image,
     };
     Some(pod::revision(&context, &config::files(&context).ok()?))
 }
@@ -145,17 +150,18 @@ impl Preview {
     ) -> Result<Preview, String> {
         let kubernetes = observe::parse(cluster, objects);
         let (images, version) = (NodeImages::default(), Some(report.cluster_version));
-        let target = resolve::target(cluster, &images, &kubernetes.running, version);
+        let known = releases::learn(cluster.status.as_ref(), &kubernetes, Some(report));
+        let target = resolve::target(cluster, &images, &known, &kubernetes.running, version);
         let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
         let context = Context {
             cluster,
             name: &name,
             namespace: &namespace,
-            version: target.version,
-            image: target.image,
+            version: target.version.clone(),
+            image: target.image.clone(),
         };
         let files = config::files(&context).map_err(|error| format!("spec.config: {error}"))?;
-        let mut desired = resolve::desired(&context, &files, target.unsupported_upgrade);
+        let mut desired = resolve::desired(&context, &files, &target);
         if let Some(reason) = desired.unsupported_upgrade.take() {
             return Err(reason);
         }
@@ -212,6 +218,7 @@ impl Preview {
         desired.placement.rule_members = rule_members;
         Ok(Preview {
             restores: observed.awaits_restore,
+            is_image_unknown: target.is_unknown,
             // The remaining joining members are the successors of the replaced ones.
             added: joining[..missing.saturating_sub(replaced.len())].to_vec(),
             removed: names(&removed),

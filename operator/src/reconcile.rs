@@ -16,6 +16,7 @@
 //! hash of the applied objects, the certificates, and whether an object was changed or deleted externally.
 
 mod certificates;
+mod finalization;
 mod owners;
 mod preflight;
 mod shards;
@@ -57,6 +58,7 @@ use crate::observe::{self, Kubernetes, Objects};
 use crate::placement;
 use crate::problems::Diagnosis;
 use crate::queue::{Key, key};
+use crate::releases;
 use crate::resolve::{self, NodeImages, Target};
 use crate::scaling::{self, Damping};
 use crate::secrets::{self, SecretsError};
@@ -309,7 +311,7 @@ impl<C: Connect> Reconciler<C> {
     /// Returns the ImCluster if TOML can express its `spec.config`.
     fn with_valid_config(&self, cluster: ImCluster) -> Result<ImCluster, String> {
         let (namespace, name) = key(&cluster);
-        let target = resolve::target(&cluster, &self.images, &[], None);
+        let target = resolve::target(&cluster, &self.images, &[], &[], None);
         let files = config::files(&context(&cluster, &name, &namespace, &target));
         files.map_err(|error| format!("spec.config: {error}"))?;
         Ok(cluster)
@@ -355,6 +357,7 @@ impl<C: Connect> Reconciler<C> {
         };
 
         let mut goal = self.resolve_goal(&inputs, &mut cache).await;
+        self.cancel_finalization(&inputs, &goal.desired).await;
         let observed = &observation.observed;
         if observed.existing_cluster_id.is_none() || observed.cluster.is_err() {
             // A restored cluster has a new token, and a withdrawn restore needs the old one again.
@@ -426,8 +429,11 @@ impl<C: Connect> Reconciler<C> {
             ..
         } = inputs.observation;
 
-        let unsupported_upgrade = inputs.target.unsupported_upgrade.clone();
-        let mut desired = resolve::desired(context, inputs.files, unsupported_upgrade);
+        let mut desired = resolve::desired(context, inputs.files, inputs.target);
+        // An invalid spec may be an attempt to roll back.
+        if inputs.mistake.is_some() && finalization::may_be_pending(inputs.observation) {
+            desired.update_strategy.finalize_after_s = 0;
+        }
         let damping = scaling::damp(cluster, observed, &mut desired);
         let update_pending =
             self.hold_back_operator_changes(context, (observed, kubernetes), &mut desired);
@@ -478,8 +484,7 @@ impl<C: Connect> Reconciler<C> {
                 Some(mistake) => Preflight::Failed(mistake.to_owned()),
                 None => {
                     let states = (&*desired, observed);
-                    self.preflight(inputs.context, inputs.files, states, kubernetes, cache)
-                        .await
+                    self.preflight(inputs, states, kubernetes, cache).await
                 }
             };
             desired.preflight = preflight;
@@ -638,27 +643,18 @@ impl<C: Connect> Reconciler<C> {
 
         // The preflight Pods are updated even after a failed step.
         let (states, kubernetes) = ((desired, &observation.observed), &observation.kubernetes);
-        let preflight = self.update_preflight_pods(context, files, states, kubernetes, cache);
+        let preflight = self.update_preflight_pods(inputs, states, kubernetes, cache);
         executed.and(result).and(preflight.await)
     }
 
     /// The release to roll out. While the cluster does not answer, its version comes from the status.
     fn target(&self, cluster: &ImCluster, observation: &Observation<C::Admin>) -> Target {
-        let known = cluster
-            .status
-            .as_ref()
-            .and_then(|status| status.cluster_version);
-        let version = observation
-            .report
-            .as_ref()
-            .map(|report| report.cluster_version)
-            .or(known);
-        resolve::target(
-            cluster,
-            &self.images,
-            &observation.kubernetes.running,
-            version,
-        )
+        let (status, report) = (cluster.status.as_ref(), observation.report.as_ref());
+        let version = report.map(|report| report.cluster_version);
+        let version = version.or(status.and_then(|status| status.cluster_version));
+        let kubernetes = &observation.kubernetes;
+        let known = releases::learn(status, kubernetes, report);
+        resolve::target(cluster, &self.images, &known, &kubernetes.running, version)
     }
 
     /// Queries the cluster, and combines the result with the Kubernetes objects.

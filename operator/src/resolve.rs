@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use carillon_crds::cluster::{AutoGrow, Canary, PlacementRule};
+use carillon_crds::cluster::{AutoGrow, Canary, ImageStatus, PlacementRule};
 use carillon_crds::duration::Duration;
 use carillon_crds::{ImCluster, ImClusterSpec, quantity};
 use carillon_operator_plan::{
@@ -17,29 +17,38 @@ use carillon_operator_plan::{
     Role, Rule, ShardSettings, Size, Subject, UpdateStrategy, versions,
 };
 use carillon_proto::twin;
+use kube::ResourceExt as _;
 
 use crate::build::config::NodeFiles;
 use crate::build::{Context, pod};
+use crate::releases;
+
+/// On an ImCluster: `spec.version` is the release of `spec.image` until that reports its own.
+pub const TRUST_VERSION_ANNOTATION: &str = "carillon.dev/trust-version";
 
 /// The release to roll out, and why it differs from the requested one.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Target {
     pub version: String,
     pub image: String,
     pub unsupported_upgrade: Option<String>,
+    /// `version` is a guess, so no member may get the image before its preflight Pod has reported.
+    pub is_unknown: bool,
+    /// The spec's image may lack a cluster version that a member's image has.
+    pub may_roll_back: bool,
 }
 
 /// Returns the requested release, or the running one if the upgrade is unsupported. Lost Pods are
 /// then recreated with the running release, even if none is left.
-/// `running` has the release and the image of each Pod.
+/// `known` is the result of [`releases::learn`]. `running` has the release and the image that each
+/// Pod was built with.
 pub fn target(
     cluster: &ImCluster,
     images: &NodeImages,
+    known: &[ImageStatus],
     running: &[(String, String)],
     cluster_version: Option<u32>,
 ) -> Target {
-    let version = cluster.spec.version.clone();
-
     // Without any Pod, the release in the status counts as the running one.
     let last = cluster.status.as_ref().and_then(|status| {
         let last = status.current_version.clone();
@@ -49,34 +58,75 @@ pub fn target(
         [] => last.as_slice(),
         running => running,
     };
+    let mut target = requested(cluster, images, known, running, cluster_version);
+    // A block by a guess would also stop the preflight that can correct it.
+    if target.is_unknown {
+        return target;
+    }
 
-    // The nodes may report another release than their Pods' spec says.
-    let releases: Vec<&str> = running
-        .iter()
-        .chain(&last)
-        .map(|(version, _)| version.as_str())
-        .collect();
-    let unsupported_upgrade = versions::unsupported_reason(&version, &releases, cluster_version);
+    let all = running.iter().chain(&last);
+    let all = all.map(|(version, image)| releases::version(known, image, version));
+    let all: Vec<&str> = all.collect();
+    let supported = releases::supported(known, &target.image, &target.version);
+    target.unsupported_upgrade =
+        versions::unsupported_reason(&target.version, supported, &all, cluster_version);
+    if target.unsupported_upgrade.is_none() {
+        return target;
+    }
 
     // A rollback may have replaced a Pod just before the upgrade was finalized. That Pod cannot start.
     // So fall back only to a release that supports the cluster version.
     let oldest = running
         .iter()
-        .filter(|(version, _)| {
-            versions::unsupported_reason(version, &[], cluster_version).is_none()
+        .filter(|(version, image)| {
+            releases::obstacle(known, image, version, cluster_version).is_none()
         })
+        .map(|(version, image)| (releases::version(known, image, version), image))
         .min_by_key(|(version, _)| versions::Release::parse(version));
-    match (unsupported_upgrade, oldest) {
-        (Some(reason), Some((version, image))) => Target {
-            version: version.clone(),
-            image: image.clone(),
-            unsupported_upgrade: Some(reason),
-        },
-        (unsupported_upgrade, _) => Target {
-            image: images.of(&cluster.spec),
-            version,
-            unsupported_upgrade,
-        },
+    if let Some((version, image)) = oldest {
+        (target.version, target.image) = (version.to_owned(), image.clone());
+    }
+    target
+}
+
+/// Returns the spec's image and what is known about it, whether or not the cluster can run it.
+fn requested(
+    cluster: &ImCluster,
+    images: &NodeImages,
+    known: &[ImageStatus],
+    running: &[(String, String)],
+    cluster_version: Option<u32>,
+) -> Target {
+    let (spec, image) = (&cluster.spec, images.of(&cluster.spec));
+    let mut version = releases::version(known, &image, &spec.version);
+    // The tag of a default image is more exact than a report, which may lack the patch number.
+    if spec.image.is_none()
+        && versions::Release::parse(version) == versions::Release::parse(&spec.version)
+    {
+        version = &spec.version;
+    }
+
+    let annotation = cluster.annotations().get(TRUST_VERSION_ANNOTATION);
+    let is_trusted = spec.image.is_none() || annotation.is_some_and(|value| value == "true");
+    // A new cluster has no data that an image could be unable to read.
+    let is_unknown = !is_trusted
+        && cluster_version.is_some()
+        && releases::find(known, &image).is_none()
+        && running.iter().all(|(_, other)| *other != image);
+
+    let newest = |image: &str, version: &str| Some(releases::supported(known, image, version)?.1);
+    let own = newest(&image, version).filter(|_| !is_unknown);
+    let mut others = running.iter().filter(|(_, other)| *other != image);
+    let may_roll_back = others.any(|(version, other)| {
+        let both = own.zip(newest(other, version));
+        both.is_none_or(|(own, other)| own < other)
+    });
+    Target {
+        version: version.to_owned(),
+        image,
+        unsupported_upgrade: None,
+        is_unknown,
+        may_roll_back,
     }
 }
 
@@ -104,15 +154,11 @@ fn whole_seconds(duration: Duration) -> u64 {
     duration.as_secs()
 }
 
-/// The cluster setting, in which 0 means never. A requested rollback stops the finalization at once:
-/// its first restart may have to wait.
-fn finalize_after_s(cluster: &ImCluster) -> u32 {
-    let requested = versions::Release::parse(&cluster.spec.version);
-    let members = cluster.status.iter().flat_map(|status| &status.members);
-    let mut releases = members.filter_map(|member| member.version.as_deref());
-    let is_rollback = releases.any(|version| versions::Release::parse(version) > requested);
+/// The cluster setting, in which 0 means never. A possible rollback stops the finalization at once:
+/// its preflight and its first restart may have to wait.
+fn finalize_after_s(cluster: &ImCluster, target: &Target) -> u32 {
     match cluster.spec.update_strategy.finalize_delay() {
-        Ok(Some(delay)) if !is_rollback => {
+        Ok(Some(delay)) if !target.may_roll_back => {
             // A delay of 0 s must not turn into "never".
             u32::try_from(delay.as_secs().max(1)).unwrap_or(u32::MAX)
         }
@@ -181,11 +227,7 @@ fn placement(context: &Context<'_>) -> Placement {
 /// A *revision* identifies what a Pod runs. `tolerated` has those that an earlier operator built
 /// for the same spec, and `rolled_out` the last ones that all members ran. `places` counts the
 /// Kubernetes nodes and zones that may run members.
-pub fn desired(
-    context: &Context<'_>,
-    files: &NodeFiles,
-    unsupported_upgrade: Option<String>,
-) -> DesiredState {
+pub fn desired(context: &Context<'_>, files: &NodeFiles, target: &Target) -> DesiredState {
     let spec = &context.cluster.spec;
     let candidates = spec
         .scale_in
@@ -202,6 +244,11 @@ pub fn desired(
     let rolled_out = status
         .into_iter()
         .flat_map(|status| &status.rolled_out_revisions);
+    // Only the image's own release tells whether it lacks a field.
+    let unsupported_field = files
+        .unsupported_field
+        .clone()
+        .filter(|_| !target.is_unknown);
 
     DesiredState {
         cluster: context.name.to_owned(),
@@ -230,7 +277,7 @@ pub fn desired(
                 .canary
                 .as_ref()
                 .and_then(canary_clients),
-            finalize_after_s: finalize_after_s(context.cluster),
+            finalize_after_s: finalize_after_s(context.cluster, target),
         },
         replacement: Replacement {
             after_s: u32::try_from(whole_seconds(spec.failure_replacement.after))
@@ -246,7 +293,7 @@ pub fn desired(
 
         // `None` until the cluster has answered for the first time, which sets `role`.
         was_standby: status.and_then(|status| status.role.map(|_| status.was_standby)),
-        unsupported_upgrade: unsupported_upgrade.or_else(|| files.unsupported_field.clone()),
+        unsupported_upgrade: target.unsupported_upgrade.clone().or(unsupported_field),
         preflight: Preflight::Passed,
     }
 }
@@ -256,6 +303,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::build::config;
+    use crate::releases::tests::facts;
 
     fn cluster(version: &str, status: serde_json::Value) -> ImCluster {
         let object = json!({
@@ -285,22 +334,108 @@ mod tests {
     fn upgrade_starts_from_the_release_that_the_nodes_report() {
         let status = json!({"currentVersion": "0.3.0", "currentImage": "node:0.3.0"});
         let running = [("0.4.0".to_owned(), "node:0.3.0".to_owned())];
-        let target = target(&cluster("0.5.0", status), &images(), &running, Some(1));
+        let target = target(&cluster("0.5.0", status), &images(), &[], &running, Some(1));
         assert!(target.unsupported_upgrade.is_some(), "{target:?}");
     }
 
+    /// The desired state of a spec with the ledger, a field of 0.5. Its Pods were built as `version`.
+    fn resolved(
+        (version, image): (&str, Option<&str>),
+        running: &str,
+        cluster_version: u32,
+    ) -> (Target, DesiredState) {
+        let mut cluster = cluster(version, json!({}));
+        cluster.spec.image = image.map(str::to_owned);
+        let backups = json!({"ledger": {"store": "s3://chat/ledger"}});
+        cluster.spec.backups = serde_json::from_value(backups).expect("valid backups");
+        let known = [
+            facts("old", "0.4.0", 1),
+            facts("new", "0.5.0", 2),
+            facts("patch", "0.5.1", 2),
+            facts("next", "0.6.0", 3),
+        ];
+        let running = [(version.to_owned(), running.to_owned())];
+        let target = target(&cluster, &images(), &known, &running, Some(cluster_version));
+        let context = Context {
+            cluster: &cluster,
+            name: "chat",
+            namespace: "prod",
+            version: target.version.clone(),
+            image: target.image.clone(),
+        };
+        let desired = desired(&context, &config::files(&context).expect("TOML"), &target);
+        (target, desired)
+    }
+
     #[test]
-    fn requested_rollback_stops_the_finalization() {
-        let member =
-            json!({"name": "chat-0", "state": "Ready", "updated": true, "version": "0.5.0"});
-        let after_s = |version| finalize_after_s(&cluster(version, json!({"members": [member]})));
-        assert_eq!((after_s("0.5.0"), after_s("0.4.0")), (86_400, 0));
+    fn only_a_possible_rollback_stops_the_finalization() {
+        for (spec, after_s) in [
+            (("0.4.0", Some("new")), 86_400),
+            (("0.4.0", Some("patch")), 86_400),
+            (("0.5.0", None), 86_400),
+            (("0.5.0", Some("old")), 0),
+            (("0.5.0", Some("unknown")), 0),
+            (("0.4.0", None), 0),
+        ] {
+            let (_, desired) = resolved(spec, "new", 1);
+            assert_eq!(
+                desired.update_strategy.finalize_after_s, after_s,
+                "{spec:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn image_decides_whatever_the_version_says() {
+        for version in ["0.4.0", "0.5.0", "0.9.0"] {
+            // Requested image, running image, cluster version, resulting image, reason of a block.
+            for (image, running, cluster_version, result, reason) in [
+                ("new", "old", 1, "new", None),
+                ("patch", "new", 2, "patch", None),
+                ("unknown", "new", 2, "unknown", None),
+                ("old", "new", 1, "old", Some("spec.backups.ledger")),
+                ("old", "new", 2, "new", Some("the cluster is at 2")),
+                ("next", "old", 1, "old", Some("more than one release")),
+            ] {
+                let (target, desired) = resolved((version, Some(image)), running, cluster_version);
+                assert_eq!(target.image, result, "{version} {image}");
+                assert_eq!(target.is_unknown, image == "unknown");
+                match (&desired.unsupported_upgrade, reason) {
+                    (Some(said), Some(reason)) => assert!(said.contains(reason), "{said}"),
+                    (said, reason) => assert_eq!(said.as_deref(), reason, "{version} {image}"),
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn blocked_rollback_and_another_version_restart_no_member() {
+        let revision = |version, image| resolved((version, Some(image)), "new", 2).1.revision;
+        assert_eq!(revision("0.5.0", "old"), revision("0.5.0", "new"));
+        assert_eq!(revision("0.4.0", "new"), revision("0.5.0", "new"));
+    }
+
+    #[test]
+    fn annotation_lets_the_version_stand_for_an_unknown_image() {
+        let mut cluster = cluster("0.4.0", json!({}));
+        cluster.spec.image = Some("unknown".to_owned());
+        let annotations = cluster.annotations_mut();
+        annotations.insert(TRUST_VERSION_ANNOTATION.to_owned(), "true".to_owned());
+        let running = [("0.5.0".to_owned(), "new".to_owned())];
+        let target = target(&cluster, &images(), &[], &running, Some(2));
+        assert_eq!((target.is_unknown, target.image.as_str()), (false, "new"));
     }
 
     #[test]
     fn rollback_after_the_finalization_keeps_the_new_release() {
         let running = ["0.4.0", "0.5.0"].map(|version| (version.to_owned(), "node".to_owned()));
-        let target = target(&cluster("0.4.0", json!({})), &images(), &running, Some(2));
+        let target = target(
+            &cluster("0.4.0", json!({})),
+            &images(),
+            &[],
+            &running,
+            Some(2),
+        );
         assert_eq!(target.version, "0.5.0");
         assert!(target.unsupported_upgrade.is_some(), "{target:?}");
     }
@@ -314,14 +449,14 @@ mod tests {
             vec![],
             vec![("0.3.0".to_owned(), "here/node:0.3.0".to_owned())],
         ] {
-            let target = target(&unsupported, &images(), &running, Some(1));
+            let target = target(&unsupported, &images(), &[], &running, Some(1));
             assert!(target.unsupported_upgrade.is_some(), "{target:?}");
             assert_eq!(
                 (target.version.as_str(), target.image.as_str()),
                 ("0.3.0", "here/node:0.3.0")
             );
         }
-        let first = target(&cluster("0.3.0", json!({})), &images(), &[], None);
+        let first = target(&cluster("0.3.0", json!({})), &images(), &[], &[], None);
         assert_eq!(
             (first.image.as_str(), first.unsupported_upgrade),
             ("node:0.3.0", None)

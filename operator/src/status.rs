@@ -41,6 +41,7 @@ use crate::cluster_role;
 use crate::conditions::{ConditionState, condition_state, with_times};
 use crate::observe::Kubernetes;
 use crate::problems::{self, Diagnosis};
+use crate::releases;
 use crate::resolve::Target;
 
 /// The reasons of `Ready` that end only when a user acts. They set the condition `Stalled`.
@@ -130,7 +131,8 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
             .or_else(|| facts.observed.existing_cluster_id.clone()),
         current_version: version.or_else(|| before.current_version.clone()),
         current_image: image.or_else(|| before.current_image.clone()),
-        target_version: Some(facts.target.version.clone()),
+        target_version: (!facts.target.is_unknown).then(|| facts.target.version.clone()),
+        images: releases::learn(Some(before), facts.kubernetes, facts.cluster),
         cluster_version: facts
             .cluster
             .map(|report| report.cluster_version)

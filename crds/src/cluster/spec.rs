@@ -79,8 +79,9 @@ pub struct ImClusterSpec {
     /// why.
     #[schemars(regex(pattern = r"^[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}(-[0-9A-Za-z.-]{1,32})?$"))]
     pub version: String,
-    /// Image of that release, with tag or digest. If unset: the operator's image repository (option
-    /// --image-repository) with the version as the tag. A change restarts the nodes one by one.
+    /// Image with tag or digest. Its own release counts, whatever version says. If unset: the
+    /// operator's image repository (option --image-repository) with the version as the tag. A change
+    /// restarts the nodes one by one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
@@ -193,7 +194,8 @@ pub struct ImClusterSpec {
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
     /// Pauses the operator for this cluster. The cluster continues to serve and to repair its
-    /// shards, but lost Pods are not recreated.
+    /// shards, but lost Pods are not recreated. A rollback still cancels the finalization of an
+    /// upgrade.
     #[serde(default)]
     pub paused: bool,
     /// Stops all Pods, and keeps the volumes, Secrets and Services. Set it back to false to start

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::DeletionPolicy;
 use super::placement::RemainingWork;
+use crate::limits::IMAGES_MAX;
 
 /// The condition that is true while no Pod runs because of `spec.hibernated`. Also the reason of the
 /// other conditions then.
@@ -47,9 +48,14 @@ pub struct ImClusterStatus {
     /// Image of that release, as the operator has requested it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current_image: Option<String>,
-    /// Release that the rollout leads to.
+    /// Release that the rollout leads to. Unset until a new spec.image has reported its release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target_version: Option<String>,
+    /// What the last 16 images have reported about themselves, in the preflight or as a node. This
+    /// decides whether an upgrade or a rollback is supported, whatever spec.version says.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = IMAGES_MAX))]
+    pub images: Vec<ImageStatus>,
     /// Cluster version: the feature level that all nodes support. You cannot go back to a release
     /// that does not support it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -156,6 +162,20 @@ pub enum RoleStatus {
     Demoted,
     Replaced,
     Resuming,
+}
+
+/// What an image has reported about itself.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct ImageStatus {
+    /// Name of the image, as the operator has requested it.
+    pub image: String,
+    /// Its release. An image of 0.4 counts as 0.4.0 until a node runs it.
+    pub release: String,
+    /// Oldest cluster version that it supports.
+    pub cluster_version_min: u32,
+    /// Newest cluster version that it supports.
+    pub cluster_version_max: u32,
 }
 
 /// Whether you can still roll back an upgrade, and until when.

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use carillon_config::{Config, ConfigError, LogFormat, Logging, Mode};
+use carillon_control::map::ClusterVersion;
 use carillon_node::node::{DamagePolicy, ExitReason, KnownCluster, check_issuers, is_new_data_dir};
 use carillon_node::probe::ProbeKind;
 use carillon_process::stderr::{self, Stderr};
@@ -59,6 +60,9 @@ struct Arguments {
     /// Check that the backup fits on a disk of this size
     #[arg(long, value_name = "BYTES", requires = "check_restore")]
     disk_bytes: Option<u64>,
+    /// Write the release and its cluster versions as JSON, and exit
+    #[arg(long, value_name = "FILE")]
+    write_release: Option<PathBuf>,
     /// Run in development mode: no TLS, no authentication
     ///
     /// The node accepts connections from this machine only, unless `listen.expose_dev` is set.
@@ -105,6 +109,11 @@ enum Command {
 
 fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
+    if let Some(path) = &arguments.write_release {
+        write_release(path)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+
     let mode = if arguments.dev {
         Mode::Development
     } else {
@@ -169,6 +178,16 @@ fn main() -> anyhow::Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
     }
+}
+
+/// Tells a supervisor which clusters this program can run. Operators of other releases read the
+/// file, so its keys must stay.
+fn write_release(path: &Path) -> anyhow::Result<()> {
+    let release = env!("CARGO_PKG_VERSION");
+    let (min, max) = (ClusterVersion::MIN.0, carillon_config::newest_version().0);
+    let report =
+        format!(r#"{{"release":"{release}","clusterVersionMin":{min},"clusterVersionMax":{max}}}"#);
+    std::fs::write(path, report).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Runs the checks of `--check`, `--check-stores` and `--check-restore`, and prints the result.

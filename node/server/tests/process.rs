@@ -138,6 +138,24 @@ fn check_rejects_too_few_peers_only_for_a_new_cluster() {
     assert!(said.contains("warning: the Web Push key"), "{existing:?}");
 }
 
+/// The operator reads these keys. It takes exit code 2 for a release without the option.
+#[test]
+fn release_is_written_without_a_configuration() {
+    let machine = Machine::new();
+    let file = machine.directory.path().join("release");
+    let run = |option| Command::new(PROGRAM).arg(option).arg(&file).output();
+    assert!(run("--write-release").unwrap().status.success());
+    let (release, max) = (
+        env!("CARGO_PKG_VERSION"),
+        carillon_config::newest_version().0,
+    );
+    assert_eq!(
+        fs::read_to_string(&file).unwrap(),
+        format!(r#"{{"release":"{release}","clusterVersionMin":1,"clusterVersionMax":{max}}}"#)
+    );
+    assert_eq!(run("--unknown").unwrap().status.code(), Some(2));
+}
+
 #[test]
 fn node_exits_when_its_files_are_deleted() {
     let machine = Machine::new();

@@ -378,6 +378,11 @@ fn risks(cluster: &ImCluster, members: &Preview, current_factor: u32) -> Vec<Str
     if factor == 1 && !members.restarted.is_empty() {
         risks.push("each shard has one replica, so a restart STOPS the chat meanwhile".to_owned());
     }
+    if members.is_image_unknown {
+        let note = "the release of spec.image is not known yet; no member restarts if its \
+                    preflight shows that the cluster does not support it";
+        risks.push(note.to_owned());
+    }
     let running = cluster
         .status
         .as_ref()

@@ -125,16 +125,15 @@ fn facts(cluster: &ImCluster, status: &ImClusterStatus, now_s: i64, paint: Paint
         format!("release {release}"),
         format!("nodes {}/{}", status.ready_nodes, cluster.spec.nodes),
     ];
-    if let Some(target) = &status.target_version
-        && status.current_version.as_ref() != Some(target)
-    {
-        // A Ready cluster has no upgrade in progress. If the versions still differ, `spec.image`
-        // has another release than `spec.version` says.
-        facts.push(if is_ready(cluster) {
-            format!("spec.version is {target}")
-        } else {
-            format!("changing to {target}")
-        });
+    // A Ready cluster has no upgrade in progress, but `spec.image` may have another release than
+    // `spec.version` says.
+    let (label, other) = if is_ready(cluster) {
+        ("spec.version is", Some(&cluster.spec.version))
+    } else {
+        ("changing to", status.target_version.as_ref())
+    };
+    if let Some(other) = other.filter(|other| *other != release) {
+        facts.push(format!("{label} {other}"));
     }
 
     if let Some(shards) = &status.shards {

@@ -27,14 +27,13 @@ impl Release {
         parts.next()?;
         Some(Release { major, minor })
     }
+}
 
-    /// Returns the oldest and the newest cluster version that the release supports, if it is known.
-    fn supports(self) -> Option<(u32, u32)> {
-        let known = RELEASES
-            .iter()
-            .find(|(release, _)| *release == (self.major, self.minor));
-        known.map(|(_, range)| *range)
-    }
+/// Returns the oldest and the newest cluster version that a release supports, if it is known.
+pub fn supported(version: &str) -> Option<(u32, u32)> {
+    let Release { major, minor } = Release::parse(version)?;
+    let mut all = RELEASES.iter();
+    all.find_map(|(release, range)| (*release == (major, minor)).then_some(*range))
 }
 
 impl fmt::Display for Release {
@@ -44,15 +43,15 @@ impl fmt::Display for Release {
 }
 
 /// Returns why nodes must not change from `running` to `target`, or `None` if they may.
-/// A check that lacks its facts passes: a release newer than the operator is not in `RELEASES`, and
-/// a new cluster has no cluster version and no running release.
+/// `supported` is the target's range of cluster versions. A check that lacks its facts passes: a
+/// new cluster has no cluster version and no running release.
 pub fn unsupported_reason(
     target: &str,
+    supported: Option<(u32, u32)>,
     running: &[&str],
     cluster_version: Option<u32>,
 ) -> Option<String> {
-    let target_release = Release::parse(target)?;
-    if let (Some((oldest, newest)), Some(cluster)) = (target_release.supports(), cluster_version) {
+    if let (Some((oldest, newest)), Some(cluster)) = (supported, cluster_version) {
         if cluster > newest {
             return Some(format!(
                 "release {target} supports cluster versions up to {newest}, and the cluster is at \
@@ -69,6 +68,7 @@ pub fn unsupported_reason(
 
     // An upgrade must not skip a release. The first release of the next major version is always
     // allowed, because the operator cannot know the last minor release before it.
+    let target_release = Release::parse(target)?;
     let oldest = running
         .iter()
         .filter_map(|version| Release::parse(version))
@@ -88,15 +88,12 @@ pub fn unsupported_reason(
 
 #[cfg(test)]
 mod tests {
-    use super::{Release, unsupported_reason};
+    use super::{supported, unsupported_reason};
 
     #[test]
     fn own_release_is_known() {
-        let own = Release::parse(env!("CARGO_PKG_VERSION"));
-        assert!(
-            own.and_then(Release::supports).is_some(),
-            "add it to RELEASES"
-        );
+        let own = supported(env!("CARGO_PKG_VERSION"));
+        assert!(own.is_some(), "add it to RELEASES");
     }
 
     #[test]
@@ -117,7 +114,7 @@ mod tests {
             ("0.5.0", &["0.6.0"], Some(2), false),
             ("0.5.0", &["0.6.0"], Some(3), true),
         ] {
-            let reason = unsupported_reason(target, running, cluster);
+            let reason = unsupported_reason(target, supported(target), running, cluster);
             assert_eq!(
                 reason.is_some(),
                 is_rejected,

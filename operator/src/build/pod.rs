@@ -24,9 +24,9 @@ use super::{
     ADMIN_PORT, CLIENT_PORT, CLUSTER_ID_ANNOTATION, CLUSTER_LABEL, CONSOLE_PORT, Context,
     FIELD_MANAGER, HTTP_PORT, IMAGE_ANNOTATION, LEAVING_LABEL, MANAGED_BY_LABEL, MEMBER_LABEL,
     NODE_CONTAINER, NODE_POOL_ANNOTATION, PEER_PORT, PLACEMENT_ANNOTATION, PREFLIGHT_LABEL,
-    RESTORE_ANNOTATION, REVISION_ANNOTATION, SECRET_MODE, SPEC_ANNOTATION, START_ANNOTATION,
-    STORAGE_CLASS_ANNOTATION, VERSION_ANNOTATION, WEB_PORT, ZONE_KEY_ANNOTATION, auth,
-    claim_metadata, console, names, push, secret_volume, stores,
+    RELEASE_CONTAINER, RESTORE_ANNOTATION, REVISION_ANNOTATION, SECRET_MODE, SPEC_ANNOTATION,
+    START_ANNOTATION, STORAGE_CLASS_ANNOTATION, VERSION_ANNOTATION, WEB_PORT, ZONE_KEY_ANNOTATION,
+    auth, claim_metadata, console, names, push, secret_volume, stores,
 };
 
 /// The container of `kubectl logs` and `kubectl exec`.
@@ -101,10 +101,12 @@ pub fn pod(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start:
     Object::new(POD, member.to_string(), metadata, rest)
 }
 
-/// The spec as JSON, with the release that the Pod runs if an upgrade is blocked.
+/// The spec as JSON, with the release and the image that the Pod runs. They differ from the spec's
+/// if an upgrade is blocked, or if `spec.image` has another release.
 fn effective_spec(context: &Context<'_>) -> String {
     let mut spec = context.cluster.spec.clone();
-    if spec.version != context.version {
+    let has_other_image = spec.image.iter().any(|image| *image != context.image);
+    if spec.version != context.version || has_other_image {
         (spec.version, spec.image) = (context.version.clone(), Some(context.image.clone()));
     }
     json!(spec).to_string()
@@ -191,6 +193,7 @@ pub fn preflight(
     // The value is `HOST ZONE` with an empty zone. The Pod's name stands in for the host, here and
     // in `HOST_VARIABLE` below.
     metadata["annotations"] = json!({PLACEMENT_ANNOTATION: format!("{name} ")});
+    metadata["annotations"][IMAGE_ANNOTATION] = json!(context.image);
     // A proxy would keep running after the check.
     metadata["annotations"]["linkerd.io/inject"] = json!("disabled");
 
@@ -246,12 +249,9 @@ pub fn preflight(
         "terminationMessagePolicy": node["terminationMessagePolicy"],
         "securityContext": node["securityContext"],
         "volumeMounts": mounts,
-    }]);
-    merge_by(
-        "name",
-        &mut pod["containers"],
-        &image_checks(context, &node),
-    );
+    }, release_check(&node)]);
+    let others = image_checks(context, &node);
+    merge_by("name", &mut pod["containers"], &others);
 
     // A failed check restarts, so it passes once a user has corrected a Secret.
     pod["restartPolicy"] = json!("OnFailure");
@@ -286,6 +286,22 @@ fn check_command(
         words.extend(new_stores.map(|_| json!("--check-stores")));
     }
     command
+}
+
+/// A container whose termination message has the release of the image. It is not part of the check,
+/// because that fails if the configuration was built for another release.
+fn release_check(node: &Value) -> Value {
+    json!({
+        "name": RELEASE_CONTAINER,
+        "image": node["image"],
+        "imagePullPolicy": node["imagePullPolicy"],
+        "command": [PROGRAM, "--write-release", "/dev/termination-log"],
+        "resources": {
+            "requests": {"cpu": "10m", "memory": "8Mi"},
+            "limits": {"cpu": "250m", "memory": "64Mi"},
+        },
+        "securityContext": node["securityContext"],
+    })
 }
 
 /// For each init container and sidecar, a container that only pulls its image. Its command does not

@@ -55,7 +55,7 @@ pub fn remove_newer(
         {
             let since = setting.since;
             advice = Some(format!(
-                "{field} has no effect before release {since}: raise spec.version, or remove the field"
+                "{field} has no effect before release {since}: upgrade the nodes, or remove the field"
             ));
         }
     }

@@ -139,6 +139,7 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
             (standby.source_cluster_id.clone(), through)
         }),
         cluster_version: answers.cluster.cluster_version,
+        cluster_versions: answers.nodes.iter().filter_map(cluster_versions).collect(),
         has_newer_node: has_newer_node(answers),
         finalize_time: Some(answers.cluster.finalize_upgrade_at_ms / 1000)
             .filter(|at_s| *at_s > 0)
@@ -158,6 +159,11 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
             })
             .collect(),
     }
+}
+
+fn cluster_versions(node: &proto::NodeStatus) -> Option<(NodeId, (u32, u32))> {
+    let range = (node.cluster_version_min, node.cluster_version_max);
+    (node.cluster_version_max > 0).then_some((NodeId(node.node_id), range))
 }
 
 /// Whether a node supports a newer cluster version, so that an upgrade is pending. `None` if no

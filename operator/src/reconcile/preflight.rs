@@ -17,14 +17,15 @@ use carillon_operator_plan::{DesiredState, MemberName, ObservedState, Preflight,
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::{ReconcileError, Reconciler};
+use super::{Inputs, ReconcileError, Reconciler};
 use crate::apply_cache::ApplyCache;
-use crate::build::config::{self, NodeFiles};
+use crate::build::config;
 use crate::build::kinds::POD;
 use crate::build::{Context, pod};
 use crate::cluster::Connect;
 use crate::observe::Kubernetes;
 use crate::queue::key;
+use crate::resolve::TRUST_VERSION_ANNOTATION;
 use crate::{apply, maintenance, preflight, specs};
 
 /// Returns a running member that must stop for the spec, unless a ready member has that spec already.
@@ -128,12 +129,12 @@ impl<C: Connect> Reconciler<C> {
     /// Checks the Secrets and the Pods of the spec, and reads the result of its preflight Pod.
     pub(super) async fn preflight(
         &self,
-        context: &Context<'_>,
-        files: &NodeFiles,
+        inputs: &Inputs<'_, C::Admin>,
         (desired, observed): (&DesiredState, &ObservedState),
         kubernetes: &Kubernetes,
         cache: &mut ApplyCache,
     ) -> Preflight {
+        let (context, files) = (inputs.context, inputs.files);
         let member = member_to_check(context, (desired, observed), kubernetes);
         // `check` reads the Secrets. It makes the dry run of a Pod only if it gets a member.
         if !cache.has_passed_preflight(&desired.revision) {
@@ -152,24 +153,37 @@ impl<C: Connect> Reconciler<C> {
 
         let is_skipped = cache.preflight_pod_rejected.as_ref() == Some(&desired.revision);
         let may_skip = may_skip(observed);
-        if (is_skipped && may_skip) || member.is_none() {
+        if member.is_none() {
             return Preflight::Passed;
         }
         let name = pod::preflight_name(context, &desired.revision, observed.awaits_restore);
         let mut pods = kubernetes.preflight_pods.iter();
         let pod = pods.find(|pod| pod.name_any() == name && !preflight::has_expired(pod, observed));
-        pod.map_or(Preflight::Running, |pod| preflight::result(pod, may_skip))
+        let result = match pod {
+            Some(pod) => preflight::result(pod, may_skip),
+            None if is_skipped && may_skip => Preflight::Passed,
+            None => Preflight::Running,
+        };
+        if result == Preflight::Passed && inputs.target.is_unknown {
+            return Preflight::Failed(format!(
+                "the release of {} is unknown, because no preflight Pod has reported it; check that \
+                 quotas, policies and capacity allow the Pod {name}, or set spec.version to that \
+                 release and annotate the ImCluster with {TRUST_VERSION_ANNOTATION}=true",
+                context.image
+            ));
+        }
+        result
     }
 
     /// Creates the preflight Pod of the spec while it is needed, and deletes all others.
     pub(super) async fn update_preflight_pods(
         &self,
-        context: &Context<'_>,
-        files: &NodeFiles,
+        inputs: &Inputs<'_, C::Admin>,
         (desired, observed): (&DesiredState, &ObservedState),
         kubernetes: &Kubernetes,
         cache: &mut ApplyCache,
     ) -> Result<(), ReconcileError> {
+        let (context, files) = (inputs.context, inputs.files);
         let member = member_to_check(context, (desired, observed), kubernetes);
         let name = pod::preflight_name(context, &desired.revision, observed.awaits_restore);
 
@@ -195,8 +209,12 @@ impl<C: Connect> Reconciler<C> {
 
         // Create a Pod only when all earlier ones are gone: they count for a quota.
         let exists = !kubernetes.preflight_pods.is_empty();
-        let Some(member) = member.filter(|_| desired.preflight == Preflight::Running && !exists)
-        else {
+        // An unknown image needs its Pod, so a rejected one is retried.
+        let is_unknown = inputs.target.is_unknown;
+        let is_retry =
+            is_unknown && cache.preflight_pod_rejected.as_ref() == Some(&desired.revision);
+        let is_due = desired.preflight == Preflight::Running || is_retry;
+        let Some(member) = member.filter(|_| is_due && !exists) else {
             return Ok(());
         };
 
@@ -221,10 +239,15 @@ impl<C: Connect> Reconciler<C> {
             // place must not continue then, because it deletes data.
             Err(error) if error.is_forbidden() && may_skip(observed) => {
                 cache.preflight_pod_rejected = Some(desired.revision.clone());
-                let note = format!("the rollout continues without its preflight Pod: {error}");
-                self.events
-                    .warning(context.cluster, "PreflightSkipped", &note)
-                    .await;
+                let (reason, effect) = if is_unknown {
+                    ("PreflightFailed", "waits for")
+                } else {
+                    ("PreflightSkipped", "continues without")
+                };
+                if !is_retry {
+                    let note = format!("the rollout {effect} its preflight Pod: {error}");
+                    self.events.warning(context.cluster, reason, &note).await;
+                }
                 Ok(())
             }
             result => Ok(result?),

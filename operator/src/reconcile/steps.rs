@@ -80,7 +80,7 @@ fn running_spec<A>(
     let target = Target {
         version: cluster.spec.version.clone(),
         image,
-        unsupported_upgrade: None,
+        ..Target::default()
     };
     Some((cluster, target))
 }
@@ -222,7 +222,7 @@ impl<C: Connect> Reconciler<C> {
         let target = self.target(cluster, observation);
         let context = context(cluster, &name, &namespace, &target);
         let files = config::files(&context)?;
-        let mut desired = resolve::desired(&context, &files, target.unsupported_upgrade.clone());
+        let mut desired = resolve::desired(&context, &files, &target);
         scaling::damp(cluster, &observation.observed, &mut desired);
         Ok((desired, files, target))
     }

@@ -49,7 +49,7 @@ fn rejected_upgrade_restarts_no_member_whose_image_a_webhook_has_rewritten() {
     };
     let new = cluster(|object| object["spec"]["version"] = json!("0.9.0"));
     let seen = observe::parse(&new, &objects);
-    let target = resolve::target(&new, &NodeImages::default(), &seen.running, Some(1));
+    let target = resolve::target(&new, &NodeImages::default(), &[], &seen.running, Some(1));
     assert!(target.unsupported_upgrade.is_some(), "{target:?}");
     let kept = Context {
         version: target.version,

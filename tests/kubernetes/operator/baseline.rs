@@ -61,8 +61,12 @@ impl Build {
     /// Returns `spec` with the fields that select this build.
     fn spec(&self, mut spec: Value) -> Value {
         spec["version"] = json!(self.release);
-        spec["image"] = json!(format!("carillon.test/node:{}", self.name));
+        spec["image"] = json!(self.image());
         spec
+    }
+
+    fn image(&self) -> String {
+        format!("carillon.test/node:{}", self.name)
     }
 
     /// Returns the Pods in which a process runs this build's program, byte for byte. The name of an
@@ -193,18 +197,25 @@ async fn cluster_is_upgraded_rolled_back_and_finalized() -> Result<()> {
             reads(&standby, "from-the-old-source").await?;
             old.check_members(chat).await?;
 
-            for (from, to, reason) in [
-                (&old, &new, "UPGRADE_NOT_FINALIZED"),
-                (&new, &old, "INVALID_ID"),
-                (&old, &new, "UPGRADE_NOT_FINALIZED"),
+            // The last two rollouts change only `spec.image`, so `spec.version` names the other build.
+            let image = json!({"image": new.image()});
+            for (from, to, change, reason) in [
+                (&old, &new, new.spec(json!({})), "UPGRADE_NOT_FINALIZED"),
+                (&new, &old, json!({"paused": false}), "INVALID_ID"),
+                (&old, &new, image, "UPGRADE_NOT_FINALIZED"),
             ] {
+                chat.becomes(from.spec(json!({}))).await?;
+                if to.name == old.name {
+                    request_paused_rollback(chat, &old, &new).await?;
+                }
                 let what = format!("the rollout to the {} build", to.name);
-                let seen = roll(trial, from, to).await.context(what)?;
+                let seen = roll(trial, from, to, change).await.context(what)?;
                 ensure!(cluster_version(&seen)? == version, "{:?}", seen.status);
                 threads::check_rejected(chat, reason).await?;
                 app.check().await?;
             }
             finalize(trial, version + 1).await?;
+            check_rollback_is_blocked(chat, &old, &new).await?;
             let before = threads::cold_messages(trial).await?;
             threads::reply(chat).await?;
             let after = threads::cold_messages(trial).await?;
@@ -271,9 +282,9 @@ async fn upgrade_operator(trial: &Trial, to: &Build) -> Result<()> {
 
 /// Rolls the members to another build. Halfway, it kills a member of each build, and compares the
 /// replicas of both.
-async fn roll(trial: &Trial, from: &Build, to: &Build) -> Result<ImCluster> {
+async fn roll(trial: &Trial, from: &Build, to: &Build, change: Value) -> Result<ImCluster> {
     let chat = &trial.chat;
-    chat.change(to.spec(json!({}))).await?;
+    chat.change(change).await?;
     let has_begun = |seen: &ImCluster| seen.status.iter().any(|seen| seen.updated_nodes == 1);
     chat.until("one member to be updated", READY_LIMIT, has_begun)
         .await?;
@@ -290,7 +301,57 @@ async fn roll(trial: &Trial, from: &Build, to: &Build) -> Result<ImCluster> {
     compare_replicas(trial).await?;
     let seen = chat.becomes(paused(false)).await?;
     to.check_members(chat).await?;
+    let target = seen
+        .status
+        .as_ref()
+        .and_then(|seen| seen.target_version.as_ref());
+    ensure!(target == Some(&to.release), "the target is {target:?}");
     Ok(seen)
+}
+
+/// Whether an upgrade is pending, and if so, whether its finalization has a time.
+fn is_scheduled(seen: &ImCluster) -> Option<bool> {
+    let upgrade = seen.status.as_ref()?.upgrade.as_ref()?;
+    (!upgrade.finalized).then_some(upgrade.finalize_time.is_some())
+}
+
+/// Asks for a rollback with only `spec.image`: in an invalid spec, and then with a paused operator.
+/// Each must cancel the finalization. The operator stays paused.
+async fn request_paused_rollback(chat: &ChatCluster, old: &Build, new: &Build) -> Result<()> {
+    let window = |window: Value| json!({"updateStrategy": {"maintenanceWindow": window}});
+    let misspelt = json!({"schedule": "@daily", "duration": "1h", "timeZone": "Europe/Berln"});
+    for (mut change, expected) in [
+        (window(misspelt), "InvalidSpec"),
+        (json!({"paused": true}), "Paused"),
+    ] {
+        chat.change(new.spec(window(Value::Null))).await?;
+        let is_announced = |seen: &ImCluster| is_ready(seen) && is_scheduled(seen) == Some(true);
+        chat.until("to announce the finalization", READY_LIMIT, is_announced)
+            .await?;
+        change["image"] = json!(old.image());
+        chat.change(change).await?;
+        let is_cancelled =
+            |seen: &ImCluster| reason(seen) == expected && is_scheduled(seen) == Some(false);
+        chat.until("to cancel the finalization", READY_LIMIT, is_cancelled)
+            .await?;
+    }
+    new.check_members(chat).await
+}
+
+/// Asks for a rollback of a finalized upgrade with only `spec.image`. No member may restart.
+async fn check_rollback_is_blocked(chat: &ChatCluster, old: &Build, new: &Build) -> Result<()> {
+    let before = pod_uids(chat).await?;
+    chat.becomes(new.spec(json!({}))).await?;
+    // No member has run the second name of the image, so only its preflight can tell its release.
+    for image in [old.image(), format!("{}-again", old.image())] {
+        chat.change(json!({"image": image})).await?;
+        let is_blocked = |seen: &ImCluster| reason(seen) == "UnsupportedUpgrade";
+        chat.until("to block the rollback", READY_LIMIT, is_blocked)
+            .await?;
+        chat.becomes(json!({"image": new.image()})).await?;
+    }
+    ensure!(pod_uids(chat).await? == before, "a member has restarted");
+    Ok(())
 }
 
 /// Kills a member that runs this build, and waits until it is back and clients have chatted.
@@ -333,9 +394,7 @@ async fn compare_replicas(trial: &Trial) -> Result<()> {
 async fn finalize(trial: &Trial, version: u32) -> Result<()> {
     let chat = &trial.chat;
     let upgrade = |seen: &ImCluster| seen.status.as_ref().and_then(|seen| seen.upgrade.clone());
-    let is_announced = |seen: &ImCluster| {
-        upgrade(seen).is_some_and(|upgrade| !upgrade.finalized && upgrade.finalize_time.is_some())
-    };
+    let is_announced = |seen: &ImCluster| is_scheduled(seen) == Some(true);
     chat.until("to announce the finalization", READY_LIMIT, is_announced)
         .await?;
     chat.change(json!({"updateStrategy": {"finalizeAfter": "0s"}}))

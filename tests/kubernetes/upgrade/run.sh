@@ -37,6 +37,9 @@ build_images() {
     "$2/scripts/release/build-image.sh" operator "carillon.test/operator:$1" "$work/operator-$1.tar"
 }
 build_images baseline "$baseline/source" "$CARILLON_BASELINE_PROGRAMS"
+# The same program under a name that no member runs.
+CARILLON_IMAGE_BIN_DIR=$CARILLON_BASELINE_PROGRAMS "$baseline/source/scripts/release/build-image.sh" node \
+    carillon.test/node:baseline-again "$work/node-baseline-again.tar"
 build_images present . "$CARILLON_PRESENT_PROGRAMS"
 
 start_bed
