@@ -11,12 +11,14 @@ use carillon_crds::cluster::{RolloutStatus, RolloutVerdict};
 use carillon_crds::{ImCluster, ImClusterSpec};
 use carillon_operator_plan::{
     Candidate, DesiredState, EarlierRevision, Members, ObservedState, Revision, Revisions, Verdict,
-    Volume, candidate, rolled_out, versions,
+    Volume, candidate, rolled_out,
 };
 use serde_json::json;
 
 use crate::build::{Context, hash, pod};
+use crate::cluster::ClusterReport;
 use crate::observe::Kubernetes;
+use crate::releases;
 use crate::specs::parse;
 
 /// Maximum number of specs in `status.rollout`. A member of yet another revision keeps it only while a
@@ -64,7 +66,7 @@ pub fn spec_of(
 pub fn read(
     context: &Context<'_>,
     kubernetes: &Kubernetes,
-    cluster_version: Option<u32>,
+    report: Option<&ClusterReport>,
 ) -> Revisions {
     let cluster = context.cluster;
     let status = cluster.status.as_ref();
@@ -91,7 +93,7 @@ pub fn read(
         candidate: status.and_then(|status| stored_candidate(status.rollout.as_ref()?)),
         volumes: hash(json!(classes).to_string().as_bytes()),
         earlier: earlier.collect(),
-        stable_obstacle: stable_spec.and_then(|spec| obstacle(cluster, spec, cluster_version)),
+        stable_obstacle: stable_spec.and_then(|spec| obstacle(cluster, spec, report)),
     }
 }
 
@@ -99,12 +101,16 @@ pub fn read(
 fn obstacle(
     cluster: &ImCluster,
     stable: &ImClusterSpec,
-    cluster_version: Option<u32>,
+    report: Option<&ClusterReport>,
 ) -> Option<String> {
     if stable.topology.node_pool != cluster.spec.topology.node_pool {
         return Some("it is for another node pool".to_owned());
     }
-    versions::unsupported_reason(&stable.version, &[], cluster_version)
+    let (status, image) = (cluster.status.as_ref()?, stable.image.as_ref()?);
+    let cluster_version = report
+        .map(|report| report.cluster_version)
+        .or(status.cluster_version);
+    releases::obstacle(&status.images, image, &stable.version, cluster_version)
 }
 
 fn stored_candidate(rollout: &RolloutStatus) -> Option<Candidate> {

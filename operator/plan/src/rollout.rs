@@ -55,7 +55,11 @@ pub fn candidate(desired: &DesiredState, observed: &ObservedState) -> Option<Can
 }
 
 /// The revision that each member has, and has been ready with.
-fn common_revision<'a>(desired: &DesiredState, observed: &ObservedState, members: &Members<'a>) -> Option<&'a Revision> {
+fn common_revision<'a>(
+    desired: &DesiredState,
+    observed: &ObservedState,
+    members: &Members<'a>,
+) -> Option<&'a Revision> {
     let ready = members.staying().find(|member| member.ready())?;
     let revision = &ready.pod?.revision;
     let has_run = |member: &Member<'_>| {
@@ -65,7 +69,8 @@ fn common_revision<'a>(desired: &DesiredState, observed: &ObservedState, members
     };
     // A canary must not become the stable revision because all others are lost. A restore in place can
     // be withdrawn, and the old cluster then needs its own stable revision.
-    let is_complete = members.staying().count() >= desired.nodes as usize && observed.replacing.is_none();
+    let is_complete =
+        members.staying().count() >= desired.nodes as usize && observed.replacing.is_none();
     (is_complete && members.staying().all(has_run)).then_some(revision)
 }
 

@@ -19,7 +19,7 @@ use kube::core::Resource;
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use super::{Inputs, Observation, ReconcileError, Reconciler, cluster_version, context, shared};
+use super::{Inputs, Observation, ReconcileError, Reconciler, context, shared};
 use crate::apply;
 use crate::apply_cache::ApplyCache;
 use crate::build::config::{self, NodeFiles};
@@ -240,18 +240,19 @@ impl<C: Connect> Reconciler<C> {
 
         let context = context(&cluster, name, namespace, &target);
         let mut fresh = DesiredState {
-            // The spec alone does not give these three, so they keep the values of this
+            // The spec alone does not give these four, so they keep the values of this
             // reconciliation. `tolerated` has the Pod revisions of an earlier operator that
             // match the spec, and `places` what the members must be spread over.
             tolerated: desired.tolerated.clone(),
+            update_strategy: desired.update_strategy.clone(),
             places: desired.places,
             preflight: desired.preflight.clone(),
             revisions: revisions::read(
                 &context,
                 &observation.kubernetes,
-                cluster_version(&cluster, &observation),
+                observation.report.as_ref(),
             ),
-            ..resolve::desired(&context, inputs.files, target.unsupported_upgrade.clone())
+            ..resolve::desired(&context, inputs.files, &target)
         };
         scaling::damp(&cluster, &observation.observed, &mut fresh);
         Ok(Some(Confirmation {
