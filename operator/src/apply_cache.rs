@@ -76,6 +76,8 @@ pub(crate) struct ApplyCache {
     pub repair: RepairTimer,
     /// The operator's own certificate for the admin API.
     pub credentials: Option<Credentials>,
+    /// The host of the member whose view the operator believed last. It asks that one first.
+    pub believed: Option<String>,
     pub certificates: Option<CertificateStatus>,
     pub rotation: Option<PendingRotation>,
 }

@@ -260,8 +260,8 @@ impl Backups {
         let key = key(cluster);
         let credentials = secrets::credentials(&self.client, &key.0, &key.1).await?;
         let credentials = credentials.ok_or_else(|| BackupError::NotCreated(key.1.clone()))?;
-        let endpoints = observe::parse(cluster, &self.caches.objects(&key)).endpoints;
-        Ok(GrpcAdmin::for_long_calls(&endpoints, &credentials).await?)
+        let candidates = observe::parse(cluster, &self.caches.objects(&key)).candidates(None);
+        Ok(GrpcAdmin::for_long_calls(&candidates, &credentials).await?)
     }
 
     /// Copies the data, verifies it if necessary, and records the success.

@@ -2,21 +2,21 @@
 //!
 //! The reconciler uses only the traits [`Connect`] and [`Admin`], so tests can replace the cluster.
 //! [`grpc`] implements them. A *member* is a Pod with its volumes, and its *node* is the Carillon
-//! process in that Pod. Any member answers for the whole cluster. The *meta group* is shard 0, with
-//! the node registry and the settings.
+//! process in that Pod. Each member has its own view of the cluster, and [`Connect::connect`]
+//! chooses one. The *meta group* is shard 0, with the node registry and the settings.
 
 pub mod grpc;
 pub mod report;
 pub mod settings;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::IpAddr;
 
 use carillon_crds::cluster::{RemainingWork, ShardsStatus};
 use carillon_crds::shard::ImShardStatus;
 use carillon_operator_plan::{
-    CanaryClients, ClusterObservation, ClusterSettings, MemberName, NodeId, NodeState, RoleChange,
+    CanaryClients, ClusterObservation, ClusterSettings, NodeId, NodeState, RoleChange,
 };
 use k8s_openapi::jiff::Timestamp;
 
@@ -28,6 +28,16 @@ pub struct Endpoint {
     pub address: IpAddr,
     /// The name that the member's certificate must have.
     pub host: String,
+}
+
+/// The members among which the operator chooses one to believe.
+#[derive(Debug, Clone, Default)]
+pub struct Candidates {
+    pub endpoints: Vec<Endpoint>,
+    /// The ID of their cluster, if it is known.
+    pub cluster_id: Option<String>,
+    /// The host of the member to ask first.
+    pub first: Option<String>,
 }
 
 /// The operator's client certificate and trusted CAs, in PEM.
@@ -79,6 +89,8 @@ pub struct ShardReport {
 pub enum AdminError {
     #[error("cannot reach the admin API of any member: {0}")]
     Unreachable(String),
+    #[error("no member that answers shows a quorum of the meta group; see status.problems")]
+    NoQuorum,
     /// The cluster rejected the request, with its reason.
     #[error("the cluster rejected the request: {0}")]
     Rejected(String),
@@ -94,12 +106,17 @@ pub enum AdminError {
 
 /// A connection to one member. No call retries: the next reconciliation does.
 pub trait Admin: Send + Sync {
-    /// Returns the state of the cluster. For the members in `restarts`, it includes what their
-    /// restart would break.
+    /// The host of the member.
+    fn host(&self) -> &str;
+
+    /// Whether the member showed a quorum when it was chosen.
+    fn showed_quorum(&self) -> bool;
+
+    /// Returns the state of the cluster, with a fixed number of calls. Fails without a quorum of
+    /// the meta group, because the member's copy of that group's state may be of any age.
     fn observe(
         &self,
         addresses: &MemberAddresses<'_>,
-        restarts: &BTreeSet<MemberName>,
     ) -> impl Future<Output = Result<ClusterReport, AdminError>> + Send;
 
     /// Returns the problems of the cluster.
@@ -156,11 +173,11 @@ pub trait Admin: Send + Sync {
 pub trait Connect: Send + Sync + 'static {
     type Admin: Admin;
 
-    /// Connects to the first member that answers and knows its cluster. The attempts start in the
-    /// order of `endpoints` and overlap, because many members may be unreachable.
+    /// Connects to the member with the most credible view: one that shows a quorum, if any does.
+    /// Fails if the state of the cluster is unknown. See [`carillon_operator_plan::views`].
     fn connect(
         &self,
-        endpoints: &[Endpoint],
+        candidates: &Candidates,
         credentials: &Credentials,
     ) -> impl Future<Output = Result<Self::Admin, AdminError>> + Send;
 

@@ -10,6 +10,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 pub struct ConditionState {
     pub kind: &'static str,
     pub holds: bool,
+    /// The status is `Unknown`, whatever `holds` says.
+    pub is_unknown: bool,
     pub reason: String,
     pub message: String,
 }
@@ -23,6 +25,7 @@ pub fn condition_state(
     ConditionState {
         kind,
         holds,
+        is_unknown: false,
         reason: reason.to_owned(),
         message: message.into(),
     }
@@ -36,7 +39,11 @@ pub fn with_times(
     before: &[Condition],
 ) -> Vec<Condition> {
     let with_time = |state: ConditionState| {
-        let status = if state.holds { "True" } else { "False" };
+        let status = match (state.is_unknown, state.holds) {
+            (true, _) => "Unknown",
+            (false, true) => "True",
+            (false, false) => "False",
+        };
         let mut before = before.iter();
         let same = before.find(|known| known.type_ == state.kind && known.status == status);
         Condition {

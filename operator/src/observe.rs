@@ -34,7 +34,7 @@ use crate::build::{
     START_ANNOTATION, STORAGE_CLASS_ANNOTATION, VERSION_ANNOTATION, WARM_ANNOTATION, names, pod,
     restore_in_place,
 };
-use crate::cluster::Endpoint;
+use crate::cluster::{Candidates, Endpoint};
 use crate::ownership::{self, Ownership};
 
 /// The taint by which an administrator confirms that nothing runs on a Kubernetes node.
@@ -117,6 +117,15 @@ impl Kubernetes {
                 None => cluster,
             },
             other_cluster,
+        }
+    }
+
+    /// The members that the operator can ask, with the host of the one to ask first.
+    pub fn candidates(&self, first: Option<String>) -> Candidates {
+        Candidates {
+            endpoints: self.endpoints.clone(),
+            cluster_id: self.selection.existing_cluster_id(None),
+            first,
         }
     }
 

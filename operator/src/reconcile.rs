@@ -21,6 +21,7 @@ mod preflight;
 mod shards;
 mod shared_objects;
 mod steps;
+mod views;
 mod volume_claims;
 
 use std::collections::{BTreeSet, HashMap};
@@ -32,7 +33,6 @@ use carillon_crds::{ImCluster, ImClusterStatus};
 use carillon_operator_plan::{
     DesiredState, MemberName, Members, ObservedState, Plan, Preflight, Step, plan,
 };
-use futures_util::future::join;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
@@ -342,6 +342,7 @@ impl<C: Connect> Reconciler<C> {
         }
 
         let observation = self.observe(cluster, objects, &cache).await;
+        cache.believed = (observation.admin.as_ref()).map(|admin| admin.host().to_owned());
         let target = self.target(cluster, &observation);
         let context = context(cluster, &name, &namespace, &target);
         let files = config::files(&context)?;
@@ -676,35 +677,10 @@ impl<C: Connect> Reconciler<C> {
             namespace: &namespace,
         };
 
-        let (mut admin, mut diagnosis) = (None, None);
-        let mut report = Err("the certificates are not issued yet".to_owned());
-        if let Some(credentials) = &cache.credentials {
-            match self
-                .connect
-                .connect(&kubernetes.endpoints, credentials)
-                .await
-            {
-                Ok(connected) => {
-                    // The plan decides which members restart. Asking for all of them is cheap.
-                    let members = kubernetes.members();
-                    // The diagnosis needs no quorum, so it may succeed alone.
-                    let answer = connected.observe(&addresses, &members);
-                    let (answer, diagnosed) = join(answer, connected.diagnose()).await;
-                    // The report needs the diagnosis: nothing else shows that the spec fits the data.
-                    report = match (answer, &diagnosed) {
-                        (Ok(mut answer), Ok(diagnosed)) => {
-                            answer.cluster.mismatches = diagnosed.mismatches.clone();
-                            Ok(answer)
-                        }
-                        (Err(error), _) => Err(error.to_string()),
-                        (_, Err(error)) => Err(error.to_string()),
-                    };
-                    diagnosis = diagnosed.ok();
-                    admin = Some(connected);
-                }
-                Err(error) => report = Err(error.to_string()),
-            }
-        }
+        let candidates = kubernetes.candidates(cache.believed.clone());
+        let credentials = cache.credentials.as_ref();
+        let asked = views::ask(&self.connect, &candidates, credentials, &addresses).await;
+        let (report, mut diagnosis, mut admin) = (asked.report, asked.diagnosis, asked.admin);
 
         let answer = report.as_ref().map(|report| report.cluster.clone());
         let observed = kubernetes.observed(now_s(), answer.map_err(Clone::clone));

@@ -13,6 +13,8 @@
 //! * The status changes only if the observed state changes. Times change only with a condition's
 //!   status, and with the texts of [`problems`].
 //! * Available is true only with a diagnosis from this reconciliation.
+//! * Silence is no outage. If the operator reaches no member, the conditions that depend on the
+//!   members are `Unknown`, and only Kubernetes says which members are ready.
 
 mod hibernation;
 mod placement;
@@ -89,6 +91,24 @@ pub struct Facts<'a> {
     pub failure: Option<Failure>,
 }
 
+impl Facts<'_> {
+    /// Whether the cluster may serve although the operator has no report of it. It cannot serve if
+    /// a member shows an outage, if no container runs, or if it does not exist.
+    fn is_unknown(&self) -> bool {
+        let observed = self.observed;
+        observed.cluster.is_err()
+            && self.diagnosis.is_none_or(|one| one.is_available)
+            && observed.pods.values().any(|pod| pod.started)
+            && observed.existing_cluster_id.is_some()
+            && observed.other_cluster.is_none()
+    }
+
+    /// Whether the member serves, as far as the operator knows.
+    fn serves(&self, member: &Member<'_>) -> bool {
+        member.is_serving() || member.ready() && self.is_unknown()
+    }
+}
+
 /// The error of the last reconciliation.
 pub struct Failure {
     /// The reason of the condition Ready.
@@ -100,7 +120,7 @@ pub struct Failure {
 /// cluster does not answer.
 pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
     let members = Members::of(facts.desired, facts.observed);
-    let serving = |member: &&Member<'_>| member.is_serving();
+    let serving = |member: &&Member<'_>| facts.serves(member);
     let (claims, warm) = (facts.observed.claims.values(), facts.observed.warm.values());
     let volume_bytes = claims.filter_map(|claim| claim.capacity_bytes).min();
     let warm_volume_bytes = warm.filter_map(|claim| claim.capacity_bytes).min();
@@ -263,7 +283,7 @@ fn member_status(facts: &Facts<'_>, member: &Member<'_>) -> MemberStatus {
                 _,
             ) => MemberState::Decommissioning,
             (MemberDisposition::Stays, Some(NodeState::Draining)) => MemberState::Draining,
-            (MemberDisposition::Stays, _) if member.is_serving() => MemberState::Ready,
+            (MemberDisposition::Stays, _) if facts.serves(member) => MemberState::Ready,
             (MemberDisposition::Stays, _) => MemberState::Starting,
         },
         node_id: member.node.map(|node| node.id.0),
@@ -318,6 +338,13 @@ fn conditions(
         ]);
     let states = states
         .map(|state| hibernation.explain(state))
+        .map(|state| ConditionState {
+            // kstatus needs a definite value of its two conditions.
+            is_unknown: state.reason == "ClusterUnreachable"
+                && !matches!(state.kind, "Reconciling" | "Stalled")
+                && facts.is_unknown(),
+            ..state
+        })
         .chain(from_blockers(facts.plan))
         .chain([certificates(facts), hibernation.condition()]);
     with_times(states, facts.generation, &facts.now, before)
@@ -511,7 +538,7 @@ fn degraded(
     let failed = facts.failure.iter().map(|failure| failure.message.clone());
     let missing = members
         .staying()
-        .filter(|member| !member.is_serving())
+        .filter(|member| !facts.serves(member))
         .map(|member| format!("{} is not serving", member.name));
     let lost = members
         .leaving()
@@ -526,7 +553,10 @@ fn degraded(
     };
     let first = problem.map(problems::describe).into_iter();
     let all: Vec<String> = first.chain(others).chain(failed).chain(down).collect();
-    if all.is_empty() {
+    if all.is_empty() && facts.is_unknown() {
+        let message = "the cluster does not report its problems";
+        condition_state("Degraded", false, "ClusterUnreachable", message)
+    } else if all.is_empty() {
         condition_state(
             "Degraded",
             false,

@@ -79,7 +79,7 @@ pub struct ImClusterStatus {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rule_members: BTreeMap<String, String>,
     /// What the nodes report as wrong, as in 'carillon admin status': at most 16 problems, outages
-    /// first. Unset also while no member answers; the condition Available is False then.
+    /// first. Unset also while no member answers; the condition Available is Unknown then.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub problems: Vec<ProblemStatus>,

@@ -29,8 +29,9 @@ const EVENTS_SHOWN: usize = 8;
 const EXPIRES_SOON_S: i64 = 7 * 86_400;
 
 /// Conditions, with the status that indicates a problem.
-const OF_CONCERN: [(&str, &str); 10] = [
+const OF_CONCERN: [(&str, &str); 11] = [
     ("Ready", "False"),
+    ("Ready", "Unknown"),
     ("Available", "False"),
     ("Degraded", "True"),
     ("ShardsHealthy", "False"),
@@ -236,6 +237,9 @@ fn health(cluster: &ImCluster, status: &ImClusterStatus, paint: Paint) -> String
         Some(available) if available.status == "True" => paint.warn(&format!(
             "available, but does not match its spec yet: {reason}"
         )),
+        Some(available) if available.status == "Unknown" => {
+            paint.warn("unknown: the operator has no report of the cluster, which may still serve")
+        }
         _ => paint.bad(&format!("unavailable: {reason}")),
     }
 }

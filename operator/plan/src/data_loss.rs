@@ -5,6 +5,9 @@
 //! *member* is a Pod with its volumes. A *blocker* is a reason that the status shows to the user. A
 //! *recovery* continues from the surviving replicas without a quorum; a *restore* starts from a
 //! backup.
+//!
+//! Invariant: only facts about volumes lead to such advice. Silence proves no loss, because the
+//! network may be its cause.
 
 use crate::desired::DesiredState;
 use crate::members::{Member, Members};
@@ -20,12 +23,6 @@ fn recovery_advice(desired: &DesiredState) -> String {
     )
 }
 
-/// Advice for any cluster without a quorum. Kubernetes does not show all damage of a volume.
-pub fn advice(desired: &DesiredState) -> String {
-    let recover = recovery_advice(desired);
-    format!("If most members have lost their data, {recover}; if all have, {RESTORE}")
-}
-
 /// Reports a loss that the marks of the claims or the errors of the nodes show.
 /// A Pod has `lacks_data` if its node has exited because its volume is empty.
 pub fn report(
@@ -35,9 +32,10 @@ pub fn report(
     plan: &mut Plan,
 ) {
     // A claim's mark names the node whose data it has. The claims of a new cluster get their marks shortly
-    // after it has its ID, so a bootstrap member counts without one.
+    // after it has its ID, so a bootstrap member counts without one. So does a ready member: it may
+    // have joined while the operator could not reach the cluster.
     let may_have_data = |member: &&Member<'_>| {
-        (member.has_data() || member.pod.is_some_and(|pod| pod.bootstraps))
+        (member.has_data() || member.ready() || member.pod.is_some_and(|pod| pod.bootstraps))
             && !member.pod.is_some_and(|pod| pod.lacks_data)
     };
     let survivors = members.all.iter().filter(may_have_data).count();

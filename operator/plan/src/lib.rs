@@ -47,6 +47,7 @@ pub mod scaling;
 mod settings;
 mod steps;
 pub mod versions;
+pub mod views;
 pub mod volume_sets;
 mod volumes;
 
@@ -176,7 +177,6 @@ fn plan_existing_cluster(
             rolling_update::replace_broken(desired, members, observed, plan);
             data_loss::report(desired, observed, members, plan);
             nodes::report_stuck_pods(members, plan);
-            let reason = format!("{reason}. {}", data_loss::advice(desired));
             plan.blocker(BlockerKind::ClusterUnreachable, None, reason);
         }
         Ok(cluster) => {

@@ -138,6 +138,8 @@ pub fn report_unready(
                 Some(trouble) => format!("its Pod cannot start: {trouble}"),
                 None => "its node is starting".to_owned(),
             },
+            // Without an answer of the cluster, nothing is known about the node of a ready Pod.
+            _ if observed.cluster.is_err() => continue,
             (_, None) => "its node has not joined the cluster yet".to_owned(),
             (_, Some(node)) if !node.up => "its node is not reachable yet".to_owned(),
             (_, Some(node)) if !node.caught_up => "its node is catching up".to_owned(),

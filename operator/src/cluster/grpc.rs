@@ -1,20 +1,23 @@
 //! The admin API over gRPC with mutual TLS.
 //!
 //! This is the real implementation of [`Connect`] and [`Admin`]. The reconciler connects for each
-//! observation, to the first *member* (a Pod with one node) that answers. It dials the Pod's IP
-//! address, and verifies the member's DNS name in the certificate.
+//! observation, to the *member* (a Pod with one node) that [`search`] chooses. It dials the Pod's
+//! IP address, and verifies the member's DNS name in the certificate.
 
 mod backups;
+mod search;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use carillon_operator_plan::{
-    CanaryClients, ClusterSettings, MemberName, NodeId, NodeState, Promotion, RoleChange,
+    CanaryClients, ClusterSettings, NodeId, NodeState, Promotion, RoleChange,
 };
 use carillon_proto::client::{self, AdminRequest, Rpc};
 use carillon_proto::twin;
 use carillon_proto::{ACTOR_METADATA_KEY, admin as proto};
+use futures_util::future::try_join4;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use k8s_openapi::jiff::Timestamp;
 use tonic::codegen::Bytes;
 use tonic::metadata::MetadataValue;
@@ -24,18 +27,18 @@ use tonic::{Code, Request, Status};
 pub use self::backups::BackupProgress;
 use super::report::{self, Answers};
 use super::{
-    Admin, AdminError, ClusterReport, Connect, Credentials, Endpoint, MemberAddresses, settings,
+    Admin, AdminError, Candidates, ClusterReport, Connect, Credentials, Endpoint, MemberAddresses,
+    settings,
 };
 use crate::build::{ADMIN_PORT, FIELD_MANAGER};
 use crate::problems::{self, Diagnosis};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Delay between the connection attempts to two members.
-const TURN: Duration = Duration::from_millis(300);
+/// Timeout of a connection with its TLS handshake. A member that hangs, or waits for others, may
+/// accept a connection without any handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
-/// Maximum time from the connection to a member's first answer. A member that waits for others may
-/// accept a connection without any TLS handshake.
-const REACH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of concurrent calls for drains, where the nodes report only one in each call.
+const DRAIN_CALLS_MAX: usize = 16;
 /// Timeout of a handshake and one call that each member answers without the others.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval of HTTP/2 pings during a call, and their timeout.
@@ -45,6 +48,8 @@ pub struct Grpc;
 
 pub struct GrpcAdmin {
     channel: Channel,
+    host: String,
+    showed_quorum: bool,
 }
 
 impl Connect for Grpc {
@@ -52,18 +57,17 @@ impl Connect for Grpc {
 
     async fn connect(
         &self,
-        endpoints: &[Endpoint],
+        candidates: &Candidates,
         credentials: &Credentials,
     ) -> Result<GrpcAdmin, AdminError> {
-        connect(endpoints, credentials, CALL_TIMEOUT).await
+        search::connect(candidates, credentials, CALL_TIMEOUT).await
     }
 
     /// Makes a call, because only its answer proves the whole handshake: with TLS 1.3, a client
     /// does not know earlier whether the server accepted its certificate.
     async fn prove(&self, endpoint: &Endpoint, credentials: &Credentials) -> Result<(), String> {
         let asked = async {
-            let channel = channel(endpoint, credentials, CALL_TIMEOUT).await?;
-            let admin = GrpcAdmin { channel };
+            let admin = dial(endpoint, credentials, CALL_TIMEOUT).await?;
             let asked = admin.call(proto::GetClusterRequest {}).await;
             asked.map_err(|status| describe(&status))
         };
@@ -74,57 +78,11 @@ impl Connect for Grpc {
     }
 }
 
-/// Connects to the first member that knows its cluster. The next member is tried after
-/// `TURN`, because many members may be unreachable.
-async fn connect(
-    endpoints: &[Endpoint],
-    credentials: &Credentials,
-    call_timeout: Duration,
-) -> Result<GrpcAdmin, AdminError> {
-    if endpoints.is_empty() {
-        return Err(AdminError::Unreachable(
-            "no member has a running Pod".to_owned(),
-        ));
-    }
-    let turns = (0u32..).zip(endpoints).map(|(turn, endpoint)| {
-        Box::pin(async move {
-            tokio::time::sleep(TURN * turn).await;
-            let reached =
-                tokio::time::timeout(REACH_TIMEOUT, reach(endpoint, credentials, call_timeout));
-            let reached = match reached.await {
-                Ok(reached) => reached,
-                Err(_) => Err(format!("no answer within {REACH_TIMEOUT:?}")),
-            };
-            reached.map_err(|reason| format!("{}: {reason}", endpoint.host))
-        })
-    });
-    let first = futures_util::future::select_ok(turns).await;
-    let (admin, _) = first.map_err(AdminError::Unreachable)?;
-    Ok(admin)
-}
-
-async fn reach(
+async fn dial(
     endpoint: &Endpoint,
     credentials: &Credentials,
     call_timeout: Duration,
 ) -> Result<GrpcAdmin, String> {
-    let channel = channel(endpoint, credentials, call_timeout).await?;
-    let admin = GrpcAdmin { channel };
-    let asked = admin.call(proto::GetClusterRequest {}).await;
-    let cluster = asked.map_err(|status| status.message().to_owned())?;
-    // This node has just joined, or is creating the cluster. Its answer would look like a cluster
-    // without nodes.
-    if cluster.nodes == 0 {
-        return Err("the node does not know its cluster yet".to_owned());
-    }
-    Ok(admin)
-}
-
-async fn channel(
-    endpoint: &Endpoint,
-    credentials: &Credentials,
-    call_timeout: Duration,
-) -> Result<Channel, String> {
     let tls = ClientTlsConfig::new()
         .ca_certificate(Certificate::from_pem(&credentials.ca))
         .identity(Identity::from_pem(
@@ -133,17 +91,50 @@ async fn channel(
         ))
         .domain_name(&endpoint.host);
     let address = std::net::SocketAddr::new(endpoint.address, ADMIN_PORT);
-    Channel::from_shared(format!("https://{address}"))
+    let target = Channel::from_shared(format!("https://{address}"))
         .map_err(|error| error.to_string())?
-        .connect_timeout(CONNECT_TIMEOUT)
         .timeout(call_timeout)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE)
         .tls_config(tls)
-        .map_err(|error| describe(&error))?
-        .connect()
-        .await
-        .map_err(|error| describe(&error))
+        .map_err(|error| describe(&error))?;
+    let connected = tokio::time::timeout(CONNECT_TIMEOUT, target.connect()).await;
+    let connected = connected.map_err(|_| format!("no answer within {CONNECT_TIMEOUT:?}"))?;
+    Ok(GrpcAdmin {
+        channel: connected.map_err(|error| describe(&error))?,
+        host: endpoint.host.clone(),
+        showed_quorum: false,
+    })
+}
+
+/// Returns the progress of these nodes' drains. The answer for one node has them all, except with
+/// release 0.4: then each needs its own call.
+async fn drains<F: Future<Output = Result<proto::GetDrainResponse, Status>>>(
+    mut nodes: Vec<u64>,
+    ask: impl Fn(u64) -> F,
+) -> Result<BTreeMap<u64, proto::DrainProgress>, Status> {
+    let progress = |node_id, drain: proto::GetDrainResponse| proto::DrainProgress {
+        node_id,
+        done: drain.done,
+        blockers: drain.blockers,
+        sessions_remaining: drain.sessions_remaining,
+        percent: drain.percent,
+        phase: drain.phase,
+        started_at_ms: drain.started_at_ms,
+    };
+    let Some(first) = nodes.pop() else {
+        return Ok(BTreeMap::new());
+    };
+    let mut answer = ask(first).await?;
+    let mut all = std::mem::take(&mut answer.drains);
+    all.push(progress(first, answer));
+
+    nodes.retain(|node| all.iter().all(|drain| drain.node_id != *node));
+    let calls = stream::iter(nodes.clone()).map(ask);
+    let answers: Vec<_> = calls.buffered(DRAIN_CALLS_MAX).try_collect().await?;
+    let others = nodes.into_iter().zip(answers);
+    all.extend(others.map(|(node, answer)| progress(node, answer)));
+    Ok(all.into_iter().map(|one| (one.node_id, one)).collect())
 }
 
 /// Returns the message of an error with all its causes.
@@ -198,44 +189,48 @@ impl GrpcAdmin {
 }
 
 impl Admin for GrpcAdmin {
-    async fn observe(
-        &self,
-        addresses: &MemberAddresses<'_>,
-        restarts: &BTreeSet<MemberName>,
-    ) -> Result<ClusterReport, AdminError> {
+    fn host(&self) -> &str {
+        &self.host
+    }
+
+    fn showed_quorum(&self) -> bool {
+        self.showed_quorum
+    }
+
+    async fn observe(&self, addresses: &MemberAddresses<'_>) -> Result<ClusterReport, AdminError> {
         // First, so that no other answer is older than the settings. Otherwise new settings could
         // look fulfilled by a report that knows nothing of their work.
-        let settings = self.cluster_settings().await;
-        let cluster = self.call(proto::GetClusterRequest {}).await?;
-        let nodes = self.call(proto::ListNodesRequest {}).await;
-        let shards = self.call(proto::ListShardsRequest { shard_id: None }).await;
-        let moves = self.call(proto::ListMovesRequest {}).await;
-        let nodes = nodes?.nodes;
-
-        // For a node that is not being drained, the same call says what a drain would break.
-        let mut drains = BTreeMap::new();
-        for node in &nodes {
-            // `restarts` has the members for which the caller considers a restart.
-            let due = report::member(addresses, node).is_some_and(|name| restarts.contains(&name));
-            let target_state = match node.state() {
-                proto::NodeState::Draining | proto::NodeState::Decommissioning => node.state(),
-                _ if due => proto::NodeState::Draining,
-                _ => continue,
-            };
-            let asked = proto::GetDrainRequest {
-                node_id: node.node_id,
-                target_state: target_state.into(),
-            };
-            let drain = self.call(asked).await?;
-            drains.insert(node.node_id, drain);
+        let settings = self.cluster_settings().await?;
+        // Concurrent calls share the member's requests to the other nodes, and its wait for a hung one.
+        let (cluster, nodes, shards, moves) = try_join4(
+            self.call(proto::GetClusterRequest {}),
+            self.call(proto::ListNodesRequest {}),
+            self.call(proto::ListShardsRequest { shard_id: None }),
+            self.call(proto::ListMovesRequest {}),
+        )
+        .await?;
+        if cluster.meta_leader_node_id == 0 {
+            return Err(AdminError::NoQuorum);
         }
+
+        use proto::NodeState::{Decommissioning, Draining};
+        let draining = nodes.nodes.iter();
+        let draining = draining.filter(|node| matches!(node.state(), Draining | Decommissioning));
+        let draining: Vec<u64> = draining.map(|node| node.node_id).collect();
+        let ask = |node_id| {
+            self.call(proto::GetDrainRequest {
+                node_id,
+                target_state: proto::NodeState::Unspecified.into(),
+            })
+        };
+        let drains = drains(draining, ask).await?;
 
         let answers = Answers {
             cluster,
-            nodes,
-            shards: shards?.shards,
-            settings: settings?,
-            moves: moves?.moves.len(),
+            nodes: nodes.nodes,
+            shards: shards.shards,
+            settings,
+            moves: moves.moves.len(),
             drains,
         };
         Ok(report::parse(addresses, &answers))
@@ -382,15 +377,49 @@ mod tests {
             certificate: issued.certificate,
             key: issued.key,
         };
-        let endpoints = [Endpoint {
+        let endpoint = Endpoint {
             host: "chat-1.prod.svc".to_owned(),
             address,
-        }];
-        let connected = Grpc.connect(&endpoints, &credentials);
+        };
+        let candidates = Candidates {
+            endpoints: vec![endpoint],
+            ..Candidates::default()
+        };
+        let connected = Grpc.connect(&candidates, &credentials);
         let connected = tokio::time::timeout(Duration::from_secs(30), connected).await;
         let error = connected.expect("connecting times out").err();
         let error = error.expect("no member answers").to_string();
         assert!(error.contains("no answer"), "{error}");
         drop(silent);
+    }
+
+    /// With a hung node, the leader of the meta group needs 2 s for each answer.
+    #[tokio::test(start_paused = true)]
+    async fn thirty_drains_take_one_call_or_few_seconds_with_old_nodes() {
+        for (reports_all, calls_expected, seconds) in [(true, 1, 2), (false, 30, 6)] {
+            let (calls, began) = (std::cell::Cell::new(0), tokio::time::Instant::now());
+            let ask = |node_id: u64| {
+                calls.set(calls.get() + 1);
+                let all = (1..=30).filter(|_| reports_all);
+                let all = all.map(|node_id| proto::DrainProgress {
+                    node_id,
+                    percent: node_id as u32,
+                    ..Default::default()
+                });
+                let answer = proto::GetDrainResponse {
+                    percent: node_id as u32,
+                    drains: all.collect(),
+                    ..Default::default()
+                };
+                async {
+                    tokio::time::sleep(Duration::from_secs(2)).await;
+                    Ok(answer)
+                }
+            };
+            let found = drains((1..=30).collect(), ask).await.expect("answers");
+            assert!(found.values().map(|drain| drain.percent).eq(1..=30));
+            assert_eq!(calls.get(), calls_expected);
+            assert_eq!(began.elapsed().as_secs(), seconds);
+        }
     }
 }

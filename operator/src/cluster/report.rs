@@ -36,8 +36,8 @@ pub struct Answers {
     pub shards: Vec<proto::ShardStatus>,
     pub settings: proto::ClusterSettings,
     pub moves: usize,
-    /// By node ID: the progress of its drain, or what a drain would break if it has none.
-    pub drains: BTreeMap<u64, proto::GetDrainResponse>,
+    /// By node ID: the progress of its drain, if it has one.
+    pub drains: BTreeMap<u64, proto::DrainProgress>,
 }
 
 /// Returns the member of a node, by the address that other nodes use for it.
@@ -275,7 +275,7 @@ fn observe_node(
     addresses: &MemberAddresses<'_>,
     node: &proto::NodeStatus,
     caught_up: bool,
-    drain: Option<&proto::GetDrainResponse>,
+    drain: Option<&proto::DrainProgress>,
 ) -> NodeObservation {
     let state = twin!(node.state(), proto::NodeState => NodeState {
         Cordoned, Draining, Decommissioning, Lost, Active;
@@ -312,11 +312,7 @@ fn observe_node(
             sessions_remaining: drain.sessions_remaining,
             since_s: u64::try_from(drain.started_at_ms / 1_000).unwrap_or_default(),
         }),
-        // For a node that is not drained, the answer is a dry run of a drain.
-        restart_violations: match (drained, drain) {
-            (false, Some(drain)) => drain.violations.clone(),
-            _ => Vec::new(),
-        },
+        restart_violations: Vec::new(),
     }
 }
 

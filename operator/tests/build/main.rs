@@ -9,3 +9,4 @@ mod pods;
 mod push;
 mod shards;
 mod specs;
+mod status;

@@ -36,7 +36,7 @@ use carillon_peer::{is_clock_skewed, supported_by};
 use carillon_process::task;
 use carillon_proto::admin::replica_status::Role as RoleStatus;
 use carillon_proto::admin::{
-    DrainPhase, GetDrainRequest, GetDrainResponse, NodeState, PlanPlacementRequest,
+    DrainPhase, DrainProgress, GetDrainRequest, GetDrainResponse, NodeState, PlanPlacementRequest,
     PlanPlacementResponse,
 };
 use carillon_proto::backoff::Backoff;
@@ -278,8 +278,24 @@ impl Node {
         let violations = purpose.map(|purpose| drain_violations(&meta, &observed, node, purpose));
         let violations = violations.unwrap_or_default();
 
+        let nodes = meta.map.nodes.iter().map(|node| node.node_id);
+        let draining = nodes.filter(|node| meta.node_state(*node).is_some_and(|s| s.is_draining()));
+        let drains = draining.map(|node| {
+            let status = drain_status(&meta, &observed, node);
+            DrainProgress {
+                node_id: node.0,
+                done: status.done,
+                blockers: status.blockers,
+                sessions_remaining: status.sessions_remaining,
+                percent: status.percent,
+                phase: drain_phase(status.step).into(),
+                started_at_ms: status.started_at.map_or(0, |at| at.0),
+            }
+        });
+
         let status = drain_status(&meta, &observed, node);
         Some(GetDrainResponse {
+            drains: drains.collect(),
             replicas_remaining: status.replicas_remaining,
             leaders_remaining: status.leaders_remaining,
             bytes_remaining: status.bytes_remaining,

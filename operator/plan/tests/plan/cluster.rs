@@ -221,6 +221,7 @@ impl World {
             .iter()
             .filter(|(name, _)| self.pods.get(*name).is_some_and(|pod| pod.running))
             .filter_map(|(_, claim)| claim.data)
+            .filter(|id| !self.is_isolated(*id))
             .collect();
         for (id, node) in &mut self.cluster.nodes {
             match (running.contains(id), node.up_since_s) {

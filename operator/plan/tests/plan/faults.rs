@@ -34,6 +34,7 @@ pub fn fail(world: &mut World) {
         32 => drained_by_hand(world),
         33 => change_pool(world),
         34 => world.cluster.memory_full_before_s = world.now_s,
+        37..=40 => cut(world),
         35..=36 if whole(world) => {
             if let Some(name) = some_pod(world) {
                 empty_volume(world, &name);
@@ -52,6 +53,27 @@ pub fn interrupt(world: &mut World) {
         2 => pod_ends(world),
         3 => container_is_started_again(world),
         _ => {}
+    }
+}
+
+/// Cuts the network on one side, for up to a minute: a member from all or some of its peers, or the
+/// operator from some or all members. It loses no data, so it may happen at any time.
+pub fn cut(world: &mut World) {
+    let ids: Vec<_> = world.cluster.nodes.keys().copied().collect();
+    // The member that the operator asks first is the one that can mislead it.
+    let first = world.asked_first().filter(|_| world.rng.chance(60));
+    let Some(id) = first.or_else(|| world.rng.pick(&ids)) else {
+        return;
+    };
+    let until_s = world.now_s + 2 + world.rng.below(60);
+    let mut some = ids.clone();
+    some.retain(|other| *other != id && world.rng.chance(50));
+    match world.rng.below(5) {
+        0 | 1 if is_fragile(world) => {}
+        0 | 1 => world.isolate(id, until_s),
+        2 => (some.into_iter()).for_each(|other| world.break_link(id, other, until_s)),
+        3 => (some.into_iter().chain([id])).for_each(|id| world.hide(id, until_s)),
+        _ => ids.into_iter().for_each(|id| world.hide(id, until_s)),
     }
 }
 

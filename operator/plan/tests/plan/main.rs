@@ -19,6 +19,7 @@ mod restores;
 mod rng;
 mod scaling;
 mod sites;
+mod views;
 mod world;
 
 use std::cell::Cell;
@@ -221,6 +222,11 @@ fn is_found(wrong_plan: WrongPlan) {
 #[test]
 fn simulation_detects_plans_that_ignore_lagging_replicas() {
     is_found(WrongPlan::IgnoresLag);
+}
+
+#[test]
+fn simulation_detects_an_operator_that_believes_the_first_member() {
+    is_found(WrongPlan::BelievesFirstMember);
 }
 
 #[test]

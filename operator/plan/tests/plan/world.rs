@@ -12,6 +12,7 @@ use crate::cluster::Cluster;
 use crate::kubernetes::{Claim, Host, Pod};
 use crate::operator;
 use crate::rng::Rng;
+use crate::views::{self, Views};
 
 /// Maximum age of stale reads, in ticks.
 const STALE_TICKS: usize = 6;
@@ -28,6 +29,8 @@ pub enum WrongPlan {
     None,
     IgnoresLag,
     SkipsDrains,
+    /// The first member that answers speaks for the cluster.
+    BelievesFirstMember,
     /// Disruptive steps run without another read.
     UsesStaleReads,
 }
@@ -44,6 +47,7 @@ pub struct World {
     pub warm: BTreeMap<MemberName, WarmClaim>,
     pub pods: BTreeMap<MemberName, Pod>,
     pub cluster: Cluster,
+    pub views: Views,
     /// ID of the cluster in the status.
     pub status_id: Option<String>,
     /// The ImCluster no longer exists.
@@ -120,6 +124,7 @@ impl World {
             warm: BTreeMap::new(),
             pods: BTreeMap::new(),
             cluster: Cluster::default(),
+            views: Views::default(),
             status_id: None,
             is_deleted: false,
             local_volumes: rng.chance(50),
@@ -143,6 +148,7 @@ impl World {
             self.last_good = revision.clone();
         }
         let seen = (self.desired.clone(), self.observe());
+        views::check(self, &seen.1);
         self.history.push_front(seen);
         self.history.truncate(STALE_TICKS);
         if self.rng.chance(60) && !self.is_deleted {
@@ -162,7 +168,7 @@ impl World {
 
     /// Returns the current state.
     pub fn observe(&self) -> ObservedState {
-        let cluster = self.cluster_seen();
+        let cluster = self.cluster_believed();
         let marked = self.claims.values().find_map(|claim| claim.cluster.clone());
         let answered = cluster.as_ref().ok().map(|cluster| cluster.id.clone());
         ObservedState {

@@ -14,8 +14,8 @@ use tonic::codegen::Bytes;
 use tonic::{Status, Streaming};
 use tonic_types::StatusExt as _;
 
-use super::{GrpcAdmin, connect, request};
-use crate::cluster::{AdminError, Credentials, Endpoint};
+use super::{GrpcAdmin, request, search};
+use crate::cluster::{AdminError, Candidates, Credentials};
 
 /// Timeout until the first response of such a call. Keep-alive pings detect a dead member sooner.
 const LONG_CALL_TIMEOUT: Duration = Duration::from_secs(1_800);
@@ -65,10 +65,10 @@ async fn next_answer<R: StreamingAdminRequest>(
 impl GrpcAdmin {
     /// Connects to a member for the calls of this module.
     pub async fn for_long_calls(
-        endpoints: &[Endpoint],
+        candidates: &Candidates,
         credentials: &Credentials,
     ) -> Result<GrpcAdmin, AdminError> {
-        connect(endpoints, credentials, LONG_CALL_TIMEOUT).await
+        search::connect(candidates, credentials, LONG_CALL_TIMEOUT).await
     }
 
     /// Starts a call that reports its progress.

@@ -37,6 +37,8 @@ fn lost_volumes_are_reported_with_their_remedy() {
     seen.claims.get_mut(&member(0)).expect("a claim").node = None;
     assert_eq!(losses(&seen), [false, false]);
     pod_of(&mut seen, 1).lacks_data = true;
+    assert_eq!(losses(&seen), [false, false], "a ready member has data");
+    pod_of(&mut seen, 0).ready_since_s = None;
     assert_eq!(losses(&seen), [true, false]);
     pod_of(&mut seen, 2).lacks_data = true;
     assert_eq!(losses(&seen), [false, true]);
