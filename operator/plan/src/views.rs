@@ -56,7 +56,7 @@ impl View {
 #[derive(Debug)]
 pub struct Search<M> {
     unasked: Vec<M>,
-    /// Asked, and without a result yet.
+    /// The members whose result is outstanding.
     pending: BTreeSet<M>,
     /// The members that an answering member reaches.
     reached: BTreeSet<M>,

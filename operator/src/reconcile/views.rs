@@ -13,16 +13,16 @@ use crate::problems::Diagnosis;
 const ASK_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// What the believed member has answered.
-pub(super) struct Asked<A> {
+pub(super) struct Reading<A> {
     /// The state of the cluster, or why it is missing.
     pub report: Result<ClusterReport, String>,
     pub diagnosis: Option<Diagnosis>,
     pub admin: Option<A>,
 }
 
-impl<A: Admin> Asked<A> {
-    fn unknown(reason: String) -> Asked<A> {
-        Asked {
+impl<A: Admin> Reading<A> {
+    fn unknown(reason: String) -> Reading<A> {
+        Reading {
             report: Err(reason),
             diagnosis: None,
             admin: None,
@@ -42,14 +42,14 @@ pub(super) async fn ask<C: Connect>(
     candidates: &Candidates,
     credentials: Option<&Credentials>,
     addresses: &MemberAddresses<'_>,
-) -> Asked<C::Admin> {
+) -> Reading<C::Admin> {
     let Some(credentials) = credentials else {
-        return Asked::unknown("the certificates are not issued yet".to_owned());
+        return Reading::unknown("the certificates are not issued yet".to_owned());
     };
     let once = || async {
         match connect.connect(candidates, credentials).await {
             Ok(admin) => read(admin, addresses).await,
-            Err(error) => Asked::unknown(error.to_string()),
+            Err(error) => Reading::unknown(error.to_string()),
         }
     };
     let asking = async {
@@ -63,10 +63,10 @@ pub(super) async fn ask<C: Connect>(
     };
     let asked = tokio::time::timeout(ASK_TIMEOUT, asking).await;
     let late = || format!("the members have not answered within {ASK_TIMEOUT:?}");
-    asked.unwrap_or_else(|_| Asked::unknown(late()))
+    asked.unwrap_or_else(|_| Reading::unknown(late()))
 }
 
-async fn read<A: Admin>(admin: A, addresses: &MemberAddresses<'_>) -> Asked<A> {
+async fn read<A: Admin>(admin: A, addresses: &MemberAddresses<'_>) -> Reading<A> {
     // The diagnosis needs no quorum, so it may succeed alone.
     let (answer, diagnosed) = join(admin.observe(addresses), admin.diagnose()).await;
     // The report needs the diagnosis: nothing else shows that the spec fits the data.
@@ -78,7 +78,7 @@ async fn read<A: Admin>(admin: A, addresses: &MemberAddresses<'_>) -> Asked<A> {
         (Err(error), _) => Err(error.to_string()),
         (_, Err(error)) => Err(error.to_string()),
     };
-    Asked {
+    Reading {
         report,
         diagnosis: diagnosed.ok(),
         admin: Some(admin),

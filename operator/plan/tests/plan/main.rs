@@ -113,17 +113,22 @@ fn cluster_heals_after_its_recovery_from_one_survivor() {
         let mut lost: Vec<_> = world.pods.keys().cloned().collect();
         let survivor = lost.remove(world.rng.below(3) as usize);
         let uid = world.pods[&survivor].uid.clone();
+        world.desired.placement.last_replicas = Some(3);
+        let mut deleted = 0;
         for name in lost {
             faults::empty_volume(&mut world, &name);
             if world.rng.chance(50) {
                 world.claims.get_mut(&name).expect("a claim").terminating = true;
                 world.pods.remove(&name);
+                deleted += 1;
             }
         }
         (0..100).for_each(|_| world.tick());
         let blockers = operator::decide(&world.desired, &world.observe()).blockers;
         let mut reasons = blockers.iter().map(|blocker| &blocker.reason);
-        assert!(reasons.any(|reason| reason.contains("admin chat recover-cluster")));
+        let advises = reasons.any(|reason| reason.contains("admin chat recover-cluster"));
+        // An emptied volume whose node waits for the survivor looks like any other failure.
+        assert_eq!(advises, deleted == 2, "{blockers:?}");
         assert_eq!(world.pods[&survivor].uid, uid, "{}", world.told());
         world.recover();
         invariants::convergence::check(&mut world);

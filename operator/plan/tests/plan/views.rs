@@ -11,7 +11,7 @@ use carillon_operator_plan::{BlockerKind, ClusterObservation, NodeId, ObservedSt
 
 use crate::world::{World, WrongPlan};
 
-/// For so many seconds after its cut, a member still names the leaders that it knew.
+/// The number of seconds after its cut in which a member still names the leaders that it knew.
 const STALE_QUORUM_S: u64 = 3;
 /// The calls to the believed member: settings, cluster, nodes, shards, moves, problems and drains.
 const READS: usize = 7;
@@ -27,7 +27,7 @@ struct Isolation {
     last_seen: Option<ClusterObservation>,
 }
 
-/// The cuts of the network. Each ends by itself.
+/// The cuts of the network. Each ends automatically.
 #[derive(Default)]
 pub struct Views {
     isolated: BTreeMap<NodeId, Isolation>,
@@ -229,10 +229,13 @@ pub fn check(world: &mut World, observed: &ObservedState) {
     }
 }
 
-/// Whether the volumes have a majority of the replicas of each shard.
+/// Whether the volumes have a majority of the replicas of each shard. A volume counts only if its
+/// claim has a mark or its Pod is ready: otherwise it looks like a new one.
 fn has_data_of_a_quorum(world: &World) -> bool {
-    let claims = world.claims.values();
-    let stored: BTreeSet<NodeId> = claims.filter_map(|claim| claim.data).collect();
+    let is_ready = |name| (world.pods.get(name)).is_some_and(|pod| pod.ready_since_s.is_some());
+    let claims = world.claims.iter();
+    let known = claims.filter(|(name, claim)| claim.mark.is_some() || is_ready(*name));
+    let stored: BTreeSet<NodeId> = known.filter_map(|(_, claim)| claim.data).collect();
     let mut shards = world.cluster.shards.iter();
     shards.all(|shard| 2 * shard.intersection(&stored).count() > shard.len())
 }

@@ -294,5 +294,6 @@ fn loss_of_the_last_volume_is_reported() {
         |seen: &ObservedState| is_blocked_by(&plan(&desired(1), seen), BlockerKind::DataLost);
     assert!(!is_lost(&seen));
     seen.claims.get_mut(&member(0)).expect("member exists").node = None;
+    pod_of(&mut seen, 0).ready_since_s = None;
     assert!(is_lost(&seen));
 }
