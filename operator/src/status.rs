@@ -105,7 +105,10 @@ impl Facts<'_> {
 
     /// Whether the member serves, as far as the operator knows.
     fn serves(&self, member: &Member<'_>) -> bool {
-        member.is_serving() || member.ready() && self.is_unknown()
+        let is_ready = member
+            .pod
+            .is_some_and(|pod| pod.ready_since_s.is_some() && !pod.terminating);
+        member.is_serving() || is_ready && self.is_unknown()
     }
 }
 

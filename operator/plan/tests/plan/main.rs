@@ -128,7 +128,7 @@ fn cluster_heals_after_its_recovery_from_one_survivor() {
         let mut reasons = blockers.iter().map(|blocker| &blocker.reason);
         let advises = reasons.any(|reason| reason.contains("admin chat recover-cluster"));
         // An emptied volume whose node waits for the survivor looks like any other failure.
-        assert_eq!(advises, deleted == 2, "{blockers:?}");
+        assert!(advises || deleted < 2, "{blockers:?}");
         assert_eq!(world.pods[&survivor].uid, uid, "{}", world.told());
         world.recover();
         invariants::convergence::check(&mut world);

@@ -14,6 +14,10 @@ pub fn check(world: &mut World, member: &MemberName) {
     let Some(id) = world.claims.get(member).and_then(|claim| claim.data) else {
         return;
     };
+    // The replicas of an isolated node are unavailable already.
+    if world.is_isolated(id) {
+        return;
+    }
     for (index, shard) in world.cluster.shards.iter().enumerate() {
         if !shard.contains(&id) {
             continue;
