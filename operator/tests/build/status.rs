@@ -88,7 +88,7 @@ fn outage_is_reported_when_a_member_shows_it_or_no_container_runs() {
     let kind = ProblemKind::MetaGroupUnavailable;
     let outage = problems::parse(ListProblemsResponse {
         health: Health::Unavailable.into(),
-        problems: vec![Problem::new(kind, Severity::Critical, "no quorum", "")],
+        problems: vec![Problem::new(kind, Severity::Critical, String::new(), "")],
     });
     for status in [
         without_report(true, Some(&outage)),
