@@ -50,6 +50,7 @@ pub mod scaling;
 mod settings;
 mod steps;
 pub mod versions;
+pub mod views;
 pub mod volume_sets;
 mod volumes;
 
@@ -187,7 +188,6 @@ fn plan_existing_cluster<'a>(
             rolling_update::replace_broken(desired, observed, (members, rollout), plan);
             data_loss::report(desired, observed, members, plan);
             nodes::report_stuck_pods(members, plan);
-            let reason = format!("{reason}. {}", data_loss::advice(desired));
             plan.blocker(BlockerKind::ClusterUnreachable, None, reason);
         }
         Ok(cluster) => {

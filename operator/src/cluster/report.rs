@@ -36,8 +36,8 @@ pub struct Answers {
     pub shards: Vec<proto::ShardStatus>,
     pub settings: proto::ClusterSettings,
     pub moves: usize,
-    /// By node ID: the progress of its drain, or what a drain would break if it has none.
-    pub drains: BTreeMap<u64, proto::GetDrainResponse>,
+    /// By node ID: the progress of its drain, if it has one.
+    pub drains: BTreeMap<u64, proto::DrainProgress>,
 }
 
 /// Returns the member of a node, by the address that other nodes use for it.
@@ -307,7 +307,7 @@ fn observe_node(
     addresses: &MemberAddresses<'_>,
     node: &proto::NodeStatus,
     (shards, caught_up): (BTreeSet<u32>, bool),
-    drain: Option<&proto::GetDrainResponse>,
+    drain: Option<&proto::DrainProgress>,
 ) -> NodeObservation {
     let state = twin!(node.state(), proto::NodeState => NodeState {
         Cordoned, Draining, Decommissioning, Lost, Active;

@@ -20,6 +20,7 @@ mod rng;
 mod rollouts;
 mod scaling;
 mod sites;
+mod views;
 mod world;
 
 use std::cell::Cell;
@@ -113,17 +114,22 @@ fn cluster_heals_after_its_recovery_from_one_survivor() {
         let mut lost: Vec<_> = world.pods.keys().cloned().collect();
         let survivor = lost.remove(world.rng.below(3) as usize);
         let uid = world.pods[&survivor].uid.clone();
+        world.desired.placement.last_replicas = Some(3);
+        let mut deleted = 0;
         for name in lost {
             faults::empty_volume(&mut world, &name);
             if world.rng.chance(50) {
                 world.claims.get_mut(&name).expect("a claim").terminating = true;
                 world.pods.remove(&name);
+                deleted += 1;
             }
         }
         (0..100).for_each(|_| world.tick());
         let blockers = operator::decide(&world.desired, &world.observe()).blockers;
         let mut reasons = blockers.iter().map(|blocker| &blocker.reason);
-        assert!(reasons.any(|reason| reason.contains("admin chat recover-cluster")));
+        let advises = reasons.any(|reason| reason.contains("admin chat recover-cluster"));
+        // An emptied volume whose node waits for the survivor looks like any other failure.
+        assert!(advises || deleted < 2, "{blockers:?}");
         assert_eq!(world.pods[&survivor].uid, uid, "{}", world.told());
         world.recover();
         invariants::convergence::check(&mut world);
@@ -222,6 +228,11 @@ fn is_found(wrong_plan: WrongPlan) {
 #[test]
 fn simulation_detects_plans_that_ignore_lagging_replicas() {
     is_found(WrongPlan::IgnoresLag);
+}
+
+#[test]
+fn simulation_detects_an_operator_that_believes_the_first_member() {
+    is_found(WrongPlan::BelievesFirstMember);
 }
 
 #[test]
