@@ -18,14 +18,15 @@ use rand::Rng as _;
 
 use crate::cluster::Credentials;
 use crate::placement::RepairTimer;
+use crate::references::Findings;
 
 /// Time after which all objects are applied again. It is random, to spread the load. Watches
 /// report most external changes at once, and certificates are due a month before they expire, so
 /// hours are enough.
 const APPLY_AGAIN_AFTER: Range<Duration> =
     Duration::from_secs(5 * 3_600)..Duration::from_secs(7 * 3_600);
-/// Time after which the operator reads again what no watch reports: a provided CA Secret, the
-/// range of the log archive, and the join token, which an administrator of the cluster can rotate.
+/// Time after which the operator reads again what no watch reports: the range of the log
+/// archive, and the join token, which an administrator of the cluster can rotate.
 const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(300);
 /// Minimum time between two repairs of external changes. It prevents a conflict with another
 /// controller from overloading the API server.
@@ -53,6 +54,10 @@ pub(crate) struct ApplyCache {
     applied: Option<AppliedHash>,
     /// When the data that no watch reports was last read.
     pub checked_at: Option<Instant>,
+    /// The findings about the objects that the spec refers to. `None` until they are read.
+    pub references: Option<Findings>,
+    /// Whether a provided CA may have changed since the certificates were last updated.
+    pub is_ca_stale: bool,
     /// The join token that is in the Secret for new members.
     pub join_token: Option<String>,
     /// Whether an object was changed or deleted externally since it was applied.

@@ -26,7 +26,7 @@ use crate::reconcile::{ReconcileError, Reconciler};
 use crate::telemetry::Telemetry;
 use crate::watches::{self, Watches, all, ours};
 use crate::work_queue::{Reconciliation, WorkQueue};
-use crate::{apply, zones};
+use crate::{apply, references, zones};
 
 /// Timeout of a reconciliation. Its single requests have no timeout.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -156,6 +156,14 @@ impl<C: Connect> Controller<C> {
             watches.external_changes(kind, api, known, move |key| {
                 reconciler.mark_dirty(key.clone());
                 queues.clusters.touch(key);
+            });
+        }
+        for kind in references::KINDS {
+            let (reconciler, queues) = (reconciler.clone(), queues.clone());
+            watches.any_changes(kind, scope.of_kind(client, kind), move |object| {
+                for cluster in reconciler.referrers.changed(kind, object) {
+                    queues.clusters.touch(cluster);
+                }
             });
         }
         Controller {

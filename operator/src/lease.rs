@@ -60,6 +60,7 @@ impl LeaseDuration {
 #[derive(Clone, Default)]
 pub struct Leadership {
     until: Arc<Mutex<Option<Instant>>>,
+    connected_since: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Leadership {
@@ -72,11 +73,20 @@ impl Leadership {
         *self.until.lock().unwrap_or_else(|held| held.into_inner()) = until;
     }
 
-    /// A leadership for one year, without a Lease. The operator itself always uses an [`Election`].
-    pub fn always() -> Leadership {
-        let leadership = Leadership::default();
-        leadership.set(Some(Instant::now() + Duration::from_secs(365 * 86_400)));
-        leadership
+    /// Since when the API server has answered each request for the Lease. `None` in an outage.
+    pub fn connected_since(&self) -> Option<Instant> {
+        *self
+            .connected_since
+            .lock()
+            .unwrap_or_else(|held| held.into_inner())
+    }
+
+    fn set_connected(&self, is_connected: bool) {
+        let mut since = self
+            .connected_since
+            .lock()
+            .unwrap_or_else(|held| held.into_inner());
+        *since = is_connected.then(|| since.unwrap_or_else(Instant::now));
     }
 }
 
@@ -139,7 +149,9 @@ impl Election {
         while !stop.is_cancelled() {
             // The leadership counts from before the request, because its answer may be late.
             let sent = Instant::now();
-            match tokio::time::timeout(REQUEST_TIMEOUT, self.attempt()).await {
+            let result = tokio::time::timeout(REQUEST_TIMEOUT, self.attempt()).await;
+            self.leadership.set_connected(matches!(result, Ok(Ok(_))));
+            match result {
                 Ok(Ok(true)) => {
                     if !self.leadership.leads() {
                         tracing::info!(identity = self.identity, "became leader");

@@ -40,6 +40,7 @@ pub mod problems;
 pub mod process;
 pub mod queue;
 pub mod reconcile;
+pub mod references;
 pub mod resolve;
 pub mod rotation;
 pub mod scaling;

@@ -1,25 +1,24 @@
 //! Checks that the Pods of a spec can start, before a running member is stopped for them.
 //!
 //! A *member* is a Pod with its volumes. Without this *preflight*, a mistake such as a missing
-//! Secret would take one down. The reconciler first calls [`check`], which only asks the API
-//! server. Then it starts a *preflight Pod* that runs the node's own check, and reads it with
-//! [`result`].
+//! Secret would take one down. The reconciler first checks the [`crate::references`], and calls
+//! [`check`], which only asks the API server. Then it starts a *preflight Pod* that runs the node's
+//! own check, and reads it with [`result`].
 //!
 //! Before a *restore in place*, which replaces all data with a backup, that Pod also verifies the
 //! backup.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use carillon_crds::quantity;
 use carillon_operator_plan::{MemberName, ObservedState, Preflight, Start};
-use k8s_openapi::api::core::v1::{KeyToPath, Pod, PodSpec, Secret};
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use kube::api::PostParams;
 use kube::{Api, Client};
 
 use crate::apply::api_message;
 use crate::build::config::NodeFiles;
-use crate::build::{Context, names, pod};
-use crate::ca::{CERTIFICATE, KEY};
+use crate::build::{Context, pod};
 use crate::observe;
 
 /// The scheduler's reasons for a Kubernetes node that cannot take one more Pod. It may still
@@ -37,80 +36,10 @@ const BACKUP_CHECK_AGE_S_MAX: u64 = 300;
 /// Why the Pods of a spec could not start. The text says what to change.
 #[derive(Debug, thiserror::Error)]
 pub enum PreflightError {
-    #[error("the Secret {0} does not exist; create it, or correct its name in the spec")]
-    MissingSecret(String),
-    #[error("the Secret {name} has no key {key}; add it, or correct the key in the spec")]
-    MissingKey { name: String, key: String },
     #[error("the API server rejects the Pods of this spec: {}", api_message(.0))]
     RejectedPod(Box<kube::Error>),
     #[error("the new Pod would exceed {0} of a ResourceQuota; raise it, or lower spec.resources")]
     Quota(String),
-    #[error("cannot read the Secret {name}: {}", api_message(.source))]
-    Unreadable {
-        name: String,
-        source: Box<kube::Error>,
-    },
-}
-
-/// The keys that a Pod needs, by the name of their Secret.
-type SecretKeys = BTreeMap<String, BTreeSet<String>>;
-
-/// Returns the Secrets without which the node's container does not start.
-fn required_secrets(pod: &PodSpec) -> SecretKeys {
-    let mut all = SecretKeys::new();
-    let mut add = |name: &str, optional: Option<bool>, keys: Vec<String>| {
-        if optional != Some(true) {
-            all.entry(name.to_owned()).or_default().extend(keys);
-        }
-    };
-    let keys = |items: &Option<Vec<KeyToPath>>| -> Vec<String> {
-        items
-            .iter()
-            .flatten()
-            .map(|item| item.key.clone())
-            .collect()
-    };
-    for volume in pod.volumes.iter().flatten() {
-        if let Some(secret) = &volume.secret {
-            let name = secret.secret_name.as_deref().unwrap_or_default();
-            add(name, secret.optional, keys(&secret.items));
-        }
-        let sources = volume
-            .projected
-            .iter()
-            .flat_map(|projected| &projected.sources);
-        for secret in sources.flatten().flat_map(|source| &source.secret) {
-            add(&secret.name, secret.optional, keys(&secret.items));
-        }
-    }
-    for container in &pod.containers {
-        let values = container.env.iter().flatten();
-        let values = values.flat_map(|variable| &variable.value_from);
-        for secret in values.flat_map(|value| &value.secret_key_ref) {
-            add(&secret.name, secret.optional, vec![secret.key.clone()]);
-        }
-        let sources = container.env_from.iter().flatten();
-        for secret in sources.flat_map(|source| &source.secret_ref) {
-            add(&secret.name, secret.optional, Vec::new());
-        }
-    }
-    all
-}
-
-/// Returns the Secrets that the user must provide for the Pod of a member.
-fn provided_secrets(context: &Context<'_>, member: &MemberName, pod: &Pod) -> SecretKeys {
-    let mut all = pod.spec.as_ref().map(required_secrets).unwrap_or_default();
-    // The operator creates these itself, and they may not exist yet.
-    all.remove(&names::member_tls(member));
-    for name in context.generated_secrets() {
-        all.remove(&name);
-    }
-    // The Pod mounts this Secret whole, so its volume does not name the keys that the node needs.
-    if let Some(serving) = &context.cluster.spec.tls.serving_certificate {
-        let keys = all.entry(serving.secret.name.clone()).or_default();
-        keys.extend([CERTIFICATE, KEY].map(str::to_owned));
-    }
-    all
 }
 
 /// Parses a quantity of memory or CPU, in thousandths.
@@ -165,8 +94,7 @@ fn exceeded_resource(error: &str, old: &PodSpec) -> Option<String> {
         })
 }
 
-/// Checks the Secrets of a spec. For `outdated`, a member without a Pod of this spec, also
-/// asks the API server whether it would accept the new Pod.
+/// Asks the API server whether it would accept the new Pod of `member`.
 ///
 /// # Errors
 /// The first problem that was found.
@@ -174,32 +102,11 @@ pub async fn check(
     client: &Client,
     context: &Context<'_>,
     files: &NodeFiles,
-    outdated: Option<&MemberName>,
+    member: &MemberName,
 ) -> Result<(), PreflightError> {
-    // Without an outdated member, the Pod is built only to find the names of its Secrets.
-    let first = MemberName::new(context.name, 0);
-    let member = outdated.unwrap_or(&first);
     let pod: Pod = serde_json::from_value(pod::pod(context, files, member, &Start::Join).body)
         .map_err(|error| PreflightError::RejectedPod(Box::new(kube::Error::SerdeError(error))))?;
 
-    let secrets: Api<Secret> = Api::namespaced(client.clone(), context.namespace);
-    for (name, keys) in provided_secrets(context, member, &pod) {
-        let data = match secrets.get_opt(&name).await {
-            Ok(Some(secret)) => secret.data.unwrap_or_default(),
-            Ok(None) => return Err(PreflightError::MissingSecret(name)),
-            Err(error) => {
-                let source = Box::new(error);
-                return Err(PreflightError::Unreadable { name, source });
-            }
-        };
-        if let Some(key) = keys.into_iter().find(|key| !data.contains_key(key)) {
-            return Err(PreflightError::MissingKey { name, key });
-        }
-    }
-
-    if outdated.is_none() {
-        return Ok(());
-    }
     let dry_run = PostParams {
         dry_run: true,
         ..PostParams::default()
@@ -292,11 +199,9 @@ pub fn was_evicted(pod: &Pod) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use carillon_crds::ImCluster;
     use serde_json::json;
 
     use super::*;
-    use crate::build::config;
 
     #[test]
     fn check_of_a_backup_expires_until_the_restore_has_begun() {
@@ -346,57 +251,5 @@ mod tests {
         };
         assert_eq!(exceeded("512Mi"), None);
         assert_eq!(exceeded("513Mi").as_deref(), Some("requests.memory"));
-    }
-
-    #[test]
-    fn all_secrets_of_the_spec_are_required_with_their_keys() {
-        let cluster = json!({
-            "apiVersion": "carillon.dev/v1alpha1",
-            "kind": "ImCluster",
-            "metadata": {"name": "chat"},
-            "spec": {
-                "version": "0.3.0",
-                "storage": {"size": "1Gi"},
-                "tls": {"servingCertificate": {"secret": {"name": "serving"}}},
-                "auth": {"jwks": {"name": "auth", "key": "a"}, "apiKeys": {"name": "auth", "key": "b"}},
-                "media": {"store": "s3://chat/media", "secret": {"name": "media"}},
-                "cold": {"store": "s3://chat/cold", "secret": {"name": "cold"}},
-                "console": {"oidc": {
-                    "issuer": "https://login.example.com",
-                    "clientId": "console",
-                    "clientSecret": {"name": "login", "key": "secret"},
-                }},
-                "push": {
-                    "web": {"subject": "mailto:ops@example.com"},
-                    "ca": {"name": "company", "key": "root"},
-                    "apps": [{
-                        "id": "com.example.chat",
-                        "apns": {"key": {"name": "push", "key": "apple"}, "keyId": "ABCDE12345", "teamId": "FGHIJ67890"},
-                        "fcm": {"serviceAccount": {"name": "push", "key": "google"}},
-                    }],
-                },
-            },
-        });
-        let cluster: ImCluster = serde_json::from_value(cluster).expect("valid");
-        let context = Context {
-            cluster: &cluster,
-            name: "chat",
-            namespace: "prod",
-            version: "0.3.0".to_owned(),
-            image: "node".to_owned(),
-        };
-        let (files, member) = (config::files(&context), MemberName::new("chat", 0));
-        let pod = pod::pod(&context, &files.expect("TOML"), &member, &Start::Join);
-        let pod = serde_json::from_value(pod.body).expect("a Pod");
-        let expected = json!({
-            "auth": ["a", "b"],
-            "cold": [],
-            "company": ["root"],
-            "login": ["secret"],
-            "media": ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"],
-            "push": ["apple", "google"],
-            "serving": ["tls.crt", "tls.key"],
-        });
-        assert_eq!(json!(provided_secrets(&context, &member, &pod)), expected);
     }
 }

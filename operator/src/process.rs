@@ -200,8 +200,8 @@ async fn run_until_signal(options: Options) -> anyhow::Result<()> {
 
     // The election has its own token, because it must outlive the controller.
     let release = CancellationToken::new();
-    let electing = tokio::spawn(election.run(release.clone()));
-    let controlling = tokio::spawn(controller.run(stop.clone()));
+    let mut electing = tokio::spawn(election.run(release.clone()));
+    let mut controlling = tokio::spawn(controller.run(stop.clone()));
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
         ?scope,
@@ -214,6 +214,9 @@ async fn run_until_signal(options: Options) -> anyhow::Result<()> {
         _ = terminate.recv() => {}
         interrupted = tokio::signal::ctrl_c() => interrupted?,
         ended = serving => anyhow::bail!("the HTTP server stopped: {ended:?}"),
+        // Without either task the operator does nothing, so it exits, and Kubernetes restarts it.
+        ended = &mut controlling => anyhow::bail!("the controller or a watch stopped: {ended:?}"),
+        ended = &mut electing => anyhow::bail!("the leader election stopped: {ended:?}"),
     }
 
     tracing::info!("stopping carillon-operator");

@@ -57,6 +57,7 @@ use crate::observe::{self, Kubernetes, Objects};
 use crate::placement;
 use crate::problems::Diagnosis;
 use crate::queue::{Key, key};
+use crate::references::Referrers;
 use crate::resolve::{self, NodeImages, Target};
 use crate::scaling::{self, Damping};
 use crate::secrets::{self, SecretsError};
@@ -159,6 +160,7 @@ pub struct Reconciler<C> {
     pub connect: C,
     pub leadership: Leadership,
     pub events: Events,
+    pub referrers: Referrers,
     images: NodeImages,
     /// The DNS domain of the Kubernetes cluster, such as `cluster.local`.
     cluster_domain: String,
@@ -229,6 +231,7 @@ impl<C: Connect> Reconciler<C> {
             events,
             images,
             cluster_domain,
+            referrers: Referrers::default(),
             dirty: Mutex::default(),
             cache: Mutex::default(),
         }
@@ -242,6 +245,7 @@ impl<C: Connect> Reconciler<C> {
             .unwrap_or_else(|held| held.into_inner())
             .remove(&key);
         self.take_dirty(&key);
+        self.referrers.remove(&key);
         self.rollouts.end(&key);
     }
 
@@ -354,6 +358,7 @@ impl<C: Connect> Reconciler<C> {
             mistake,
         };
 
+        self.read_references(&context, &files, &mut cache).await;
         let mut goal = self.resolve_goal(&inputs, &mut cache).await;
         let observed = &observation.observed;
         if observed.existing_cluster_id.is_none() || observed.cluster.is_err() {
@@ -542,6 +547,7 @@ impl<C: Connect> Reconciler<C> {
                 .as_ref()
                 .and_then(|id| backups::summary(id, &objects.backups, cache.archived_since)),
             certificates,
+            references: cache.references.as_ref(),
             deletion_policy: outcome.deletion_policy,
             diagnosis: observation.diagnosis.as_ref(),
             console_url: console::url(context),

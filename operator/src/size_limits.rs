@@ -32,9 +32,9 @@ fn bytes_max(key: &[u8]) -> usize {
     match key {
         // The operator never reads it, so it always becomes null.
         b"\"managedFields\"" => 0,
-        // The operator reads Secrets one at a time, and Kubernetes limits them to 1 MiB. Base64
-        // adds a third.
-        b"\"data\"" => 2 << 20,
+        // The operator reads Secrets and ConfigMaps one at a time, and Kubernetes limits them to
+        // 1 MiB. Base64 adds a third.
+        b"\"data\"" | b"\"binaryData\"" => 2 << 20,
         b"\"annotations\"" | b"\"status\"" => 512 << 10,
         b"\"spec\"" => 256 << 10,
         _ => 32 << 10,

@@ -41,6 +41,7 @@ use crate::cluster_role;
 use crate::conditions::{ConditionState, condition_state, with_times};
 use crate::observe::Kubernetes;
 use crate::problems::{self, Diagnosis};
+use crate::references::{Findings, INVALID_REFERENCE};
 use crate::resolve::Target;
 
 /// The reasons of `Ready` that end only when a user acts. They set the condition `Stalled`.
@@ -49,6 +50,7 @@ use crate::resolve::Target;
 const STALLING: &[&str] = &[
     "InvalidSpec",
     INVALID_PLACEMENT,
+    INVALID_REFERENCE,
     "MissingApi",
     "NameConflict",
     "WrongRole",
@@ -79,6 +81,8 @@ pub struct Facts<'a> {
     pub scaling: ScalingStatus,
     pub backups: Option<BackupsStatus>,
     pub certificates: Option<CertificateStatus>,
+    /// The findings about the objects that the spec refers to, unless one could not be read.
+    pub references: Option<&'a Findings>,
     /// The deletion policy that the owner references now implement, if it is known.
     pub deletion_policy: Option<DeletionPolicy>,
     pub diagnosis: Option<&'a Diagnosis>,
@@ -380,6 +384,13 @@ fn ready(facts: &Facts<'_>) -> ConditionState {
     if let Some(failure) = &facts.failure {
         return condition_state("Ready", false, failure.reason, failure.message.clone());
     }
+    // While the plan has work, the preflight reports the same.
+    if facts.plan.is_empty()
+        && let Some(obstacle) = facts.references.and_then(|found| found.obstacle.as_ref())
+    {
+        let message = format!("a Pod could not be created again: {obstacle}");
+        return condition_state("Ready", false, INVALID_REFERENCE, message);
+    }
     // A read-only cluster can match its spec. It is then Ready, but not Available.
     if facts.plan.is_empty()
         && let Some((reason, message)) = read_only(facts)
@@ -609,6 +620,13 @@ fn from_blockers(plan: &Plan) -> [ConditionState; 3] {
 }
 
 fn certificates(facts: &Facts<'_>) -> ConditionState {
+    let Some(references) = facts.references else {
+        let message = "cannot read an object that the spec refers to; the events say why";
+        return condition_state("CertificatesValid", false, "Unreadable", message);
+    };
+    if let Some(fault) = references.serving_fault(facts.now.0) {
+        return condition_state("CertificatesValid", false, fault.reason, fault.message);
+    }
     match &facts.certificates {
         None => condition_state(
             "CertificatesValid",

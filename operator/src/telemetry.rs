@@ -4,8 +4,9 @@
 //! all caches are filled, so that it may start. Readiness does not depend on the leadership.
 //! Metrics of resources are computed from the caches at each scrape.
 //!
-//! The operator is unhealthy if a watch has failed for [`STALE_AFTER`]: its caches are outdated,
-//! and a restart may help.
+//! The operator is unhealthy if a watch keeps failing for [`STALE_AFTER`] while the API server
+//! answers: its caches are outdated, and a restart may help. In an outage of the API server, a
+//! restart would only lose the caches.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -25,9 +26,11 @@ use crate::caches::Caches;
 use crate::lease::Leadership;
 use crate::queue::key;
 
-/// A watch counts as stale if it fails for longer than this. It is long because a restart does not
-/// help while the API server itself is down.
+/// A watch counts as stale if it fails for longer than this while the API server answers.
 pub const STALE_AFTER: Duration = Duration::from_secs(600);
+/// A watch counts as recovered after this time without an error: that of a quiet kind has no event
+/// to show it. A failing watch tries again about once a minute.
+const RECOVERED_AFTER: Duration = Duration::from_secs(180);
 
 metrics! {
     struct Metrics {
@@ -125,7 +128,24 @@ pub struct Telemetry {
 #[derive(Default)]
 struct WatchState {
     synced: bool,
-    failing_since: Option<Instant>,
+    /// The times of the first and the last error of a series.
+    errors: Option<(Instant, Instant)>,
+}
+
+impl WatchState {
+    fn failing_since(&self, now: Instant) -> Option<Instant> {
+        let (first, last) = self.errors?;
+        (now - last < RECOVERED_AFTER).then_some(first)
+    }
+
+    fn fails(&mut self, now: Instant) {
+        self.errors = Some((self.failing_since(now).unwrap_or(now), now));
+    }
+
+    fn is_stale(&self, connected_since: Option<Instant>, now: Instant) -> bool {
+        let both = self.failing_since(now).zip(connected_since);
+        both.is_some_and(|(failing, connected)| now - failing.max(connected) > STALE_AFTER)
+    }
 }
 
 impl Telemetry {
@@ -166,7 +186,7 @@ impl Telemetry {
     pub fn watch_works(&self, kind: &'static str, synced: bool) {
         self.watch(kind, |state| {
             state.synced |= synced;
-            state.failing_since = None;
+            state.errors = None;
         });
     }
 
@@ -178,9 +198,7 @@ impl Telemetry {
     /// Records a failure of a watch that fills a cache. If it lasts, the operator becomes unhealthy.
     pub fn watch_fails(&self, kind: &'static str) {
         self.count_watch_failure(kind);
-        self.watch(kind, |state| {
-            state.failing_since.get_or_insert_with(Instant::now);
-        });
+        self.watch(kind, |state| state.fails(Instant::now()));
     }
 
     /// Whether all caches are filled. It is also true before the first watch is registered, so the
@@ -192,11 +210,10 @@ impl Telemetry {
 
     fn stale(&self) -> Vec<&'static str> {
         let watches = self.watches.lock().unwrap_or_else(|held| held.into_inner());
-        let stale = watches.iter().filter(|(_, state)| {
-            state
-                .failing_since
-                .is_some_and(|since| since.elapsed() > STALE_AFTER)
-        });
+        let (connected_since, now) = (self.leadership.connected_since(), Instant::now());
+        let stale = watches
+            .iter()
+            .filter(|(_, state)| state.is_stale(connected_since, now));
         stale.map(|(kind, _)| *kind).collect()
     }
 }
@@ -259,5 +276,29 @@ async fn metrics(State(telemetry): State<Arc<Telemetry>>) -> (StatusCode, String
     match encode(&mut text, &telemetry.registry) {
         Ok(()) => (StatusCode::OK, text),
         Err(_) => (StatusCode::INTERNAL_SERVER_ERROR, String::new()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn watch_is_stale_only_if_it_keeps_failing_while_the_api_server_answers() {
+        let start = Instant::now();
+        let at = |minutes: u64| start + Duration::from_secs(60 * minutes);
+        let mut watch = WatchState::default();
+
+        // Single errors of a quiet kind.
+        watch.fails(at(0));
+        assert!(!watch.is_stale(Some(start), at(11)));
+        watch.fails(at(20));
+        assert!(!watch.is_stale(Some(start), at(20)));
+
+        (21..=60).for_each(|minute| watch.fails(at(minute)));
+        assert!(watch.is_stale(Some(start), at(60)));
+        // During an outage of the API server, and just after it.
+        assert!(!watch.is_stale(None, at(60)));
+        assert!(!watch.is_stale(Some(at(59)), at(60)));
     }
 }

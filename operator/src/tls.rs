@@ -16,6 +16,10 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, SanType,
 };
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
 use time::OffsetDateTime;
 use x509_parser::pem::Pem;
 use x509_parser::prelude::{GeneralName, ParsedExtension};
@@ -179,6 +183,19 @@ pub fn validity(certificate: &str) -> Result<Validity, TlsError> {
         from_s: parsed.validity().not_before.timestamp(),
         until_s: parsed.validity().not_after.timestamp(),
     })
+}
+
+/// Checks that a node can load a certificate chain with this key. The error quotes neither.
+pub fn check_key(chain: &str, key: &str) -> Result<(), TlsError> {
+    let invalid = |problem: &str| TlsError::Read(problem.to_owned());
+    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain.as_bytes()).collect();
+    let chain = chain.ok().filter(|chain| !chain.is_empty());
+    let chain = chain.ok_or_else(|| invalid("it is not in PEM"))?;
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
+    let key = key.map_err(|_| invalid("its key is not in PEM"))?;
+    CertifiedKey::from_der(chain, key, &default_provider())
+        .map(drop)
+        .map_err(|error| invalid(&format!("its key does not fit ({error})")))
 }
 
 /// Whether a certificate must be replaced. This includes an unreadable one.

@@ -159,6 +159,44 @@ pub struct Watches {
 }
 
 impl Watches {
+    /// Runs a watch. If it ends or panics, the operator stops: it would miss changes from then on.
+    fn spawn(&self, watch: impl Future<Output = ()> + Send + 'static) {
+        let guard = self.stop.clone().drop_guard();
+        tokio::spawn(async move {
+            let _guard = guard;
+            watch.await;
+        });
+    }
+
+    /// Watches the metadata of all objects of a kind, and stores nothing. Calls `changed` with each
+    /// object that changes, and with `None` after a list, which does not show what has changed.
+    pub fn any_changes(
+        &self,
+        kind: Kind,
+        api: Api<PartialObjectMeta<DynamicObject>>,
+        changed: impl Fn(Option<&Key>) + Send + 'static,
+    ) {
+        let telemetry = self.telemetry.clone();
+        let stream = watcher::watcher(api, all()).default_backoff();
+        let stream = stream.take_until(self.stop.clone().cancelled_owned());
+        self.spawn(async move {
+            let mut stream = std::pin::pin!(stream);
+            while let Some(event) = stream.next().await {
+                match event {
+                    Ok(Event::Apply(object) | Event::Delete(object)) => {
+                        changed(Some(&key(&object)));
+                    }
+                    Ok(Event::InitDone) => changed(None),
+                    Ok(Event::Init | Event::InitApply(_)) => {}
+                    Err(error) => {
+                        tracing::warn!(kind = kind.kind, %error, "watch failed; will retry");
+                        telemetry.count_watch_failure(kind.kind);
+                    }
+                }
+            }
+        });
+    }
+
     /// Fills a cache, and calls `changed` when the cache has the change. After a list it calls
     /// `changed` for each object, also for those that have disappeared.
     pub fn cache<K>(
@@ -179,7 +217,7 @@ impl Watches {
             trim(object);
         });
         let stream = stream.take_until(self.stop.clone().cancelled_owned());
-        tokio::spawn(async move {
+        self.spawn(async move {
             let cache = writer.as_reader();
             let mut stream = std::pin::pin!(stream);
             while let Some(event) = stream.next().await {
@@ -226,7 +264,7 @@ impl Watches {
         let telemetry = self.telemetry.clone();
         let stream = watcher::watcher(api, ours()).default_backoff();
         let stream = stream.take_until(self.stop.clone().cancelled_owned());
-        tokio::spawn(async move {
+        self.spawn(async move {
             let mut stream = std::pin::pin!(stream);
             let mut listed = BTreeSet::new();
             while let Some(event) = stream.next().await {

@@ -1,5 +1,6 @@
 {{/* The permissions of the operator in a namespace. It lists and watches objects, and applies its own.
-     The watches of its own objects select them by label and request only metadata. It reads Secrets
+     The watches of its own objects select them by label and request only metadata. It also watches
+     the metadata of all Secrets, ConfigMaps and ServiceAccounts, which ImClusters may refer to. It reads Secrets
      by name: its own, and those that ImClusters refer to. A watch needs `list` for Secrets, too;
      anyone who may create Pods can read them anyway. */}}
 {{- define "carillon.rules" -}}

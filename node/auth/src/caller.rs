@@ -7,6 +7,7 @@
 //! each call. A scope is a permission of an API key. A bound key works only for the users or
 //! conversations that its entry lists. An agent is a person who answers customers in the console.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -552,6 +553,19 @@ impl Credentials {
         let sessions = store_if_changed(&self.session_keys, read);
         // Errors are returned only now, after all files were read. `|` checks all three results.
         Ok(tokens? | api_keys? | sessions?)
+    }
+
+    /// A hash of the accepted keys. It shows a change also if [`Self::reload`] fails for another file.
+    #[must_use]
+    pub fn fingerprint(&self) -> u64 {
+        let issuers = self.issuers().iter().map(|issuer| issuer.key_names());
+        let (api_keys, session_keys) = (self.api_keys.load(), self.session_keys.load());
+        let all = (
+            &api_keys.bytes,
+            &session_keys.bytes,
+            Vec::from_iter(issuers),
+        );
+        BuildHasherDefault::<DefaultHasher>::default().hash_one(all)
     }
 
     /// Whether something that an API key has set up, such as a scheduled message or a push target,

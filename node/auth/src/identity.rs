@@ -149,7 +149,9 @@ pub fn not_after_s(certificate: &CertificateDer<'_>) -> Result<i64, IdentityErro
     Ok(read(certificate)?.validity().not_after.timestamp())
 }
 
-fn read<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, IdentityError> {
+pub(crate) fn read<'a>(
+    certificate: &'a CertificateDer<'_>,
+) -> Result<X509Certificate<'a>, IdentityError> {
     let read = X509Certificate::from_der(certificate);
     let (_, read) = read.map_err(|error| IdentityError::Unreadable(error.to_string()))?;
     Ok(read)

@@ -272,6 +272,12 @@ impl Issuer {
             problem,
         };
         let text = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
+        if self.key_counts().0 > 0
+            && let Ok(keys) = TokenKeys::parse(&text, Visibility::Private)
+            && let Some(fault) = keys.total_fault()
+        {
+            return Err(failed(format!("it has no usable key: {fault}")));
+        }
         let is_changed = self.set_keys(&text, None);
         is_changed.map_err(|error| failed(error.to_string()))
     }

@@ -9,6 +9,7 @@
 //! * [`api_keys`]: API keys of application backends.
 //! * [`console`]: the roles and sessions of the web console.
 //! * [`caller`]: authenticated callers and their permissions.
+//! * [`reload`]: keeps a working credential when its file becomes unusable, and reports that.
 //!
 //! The only state is the content of the files, and the keys of identity providers. The owner of a
 //! [`tls::Tls`] or a [`caller::Credentials`] reloads and fetches them periodically. This crate never
@@ -19,6 +20,7 @@ pub mod caller;
 pub mod console;
 pub mod identity;
 pub mod issuers;
+pub mod reload;
 pub mod signing_key;
 pub mod tls;
 pub mod token_checks;

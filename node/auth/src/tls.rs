@@ -5,9 +5,9 @@
 //! owner belongs to this cluster, and has the role for the port. A reload replaces all
 //! configurations at once, and affects only new connections.
 //!
-//! [`Tls`] holds the content of the files as last read. Invariants: invalid files change nothing. A
-//! connection carries no data before its handshake is complete and the owner's role matches the
-//! port.
+//! [`Tls`] holds the content of the files as last read. Invariants: files that cannot work do not
+//! replace working ones. A connection carries no data before its handshake is complete and the
+//! owner's role matches the port.
 
 mod files;
 mod stream;
@@ -40,8 +40,9 @@ struct TlsConfigs {
     dial: Arc<ClientConfig>,
     /// When the first of the node's own certificates expires, in seconds since 1970.
     expires_at_s: i64,
-    /// The bytes of the files, with which a reload detects a change.
-    bytes: Vec<Vec<u8>>,
+    /// The content of the files. A reload replaces each of the two parts on its own.
+    internal: Arc<files::Internal>,
+    serving: Option<Arc<files::LoadedCertificate>>,
 }
 
 /// The time at which certificates must be valid. A node passes the cluster time, so that its own
@@ -65,6 +66,8 @@ impl TimeProvider for Clock {
 pub struct Tls {
     cluster: String,
     files: TlsFiles,
+    /// The host at which other nodes reach this one, if it is known.
+    host: Option<String>,
     clock: Clock,
     current: ArcSwap<TlsConfigs>,
 }
@@ -92,27 +95,54 @@ impl Tls {
         now: fn() -> SystemTime,
     ) -> Result<Self, TlsError> {
         let clock = Clock(now);
-        let current = files.read(cluster, clock)?;
+        // A node starts with any certificate that it can load: the dates may be right a moment later.
+        let current = files.build(files.read_internal(cluster)?, files.read_serving()?, clock)?;
         Ok(Self {
             cluster: cluster.to_owned(),
             files,
+            host: None,
             clock,
             current: ArcSwap::from_pointee(current),
         })
     }
 
-    /// Reads the files again, and returns whether their content has changed. Existing connections
-    /// stay open.
+    /// Keeps a certificate for the host of this `host:port` over one that lacks it.
+    #[must_use]
+    pub fn reached_at(mut self, address: &str) -> Self {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        self.host = Some(host.trim_matches(['[', ']']).to_owned());
+        self
+    }
+
+    /// Reads the files again, and returns whether it has adopted any. Existing connections stay open.
+    /// Each call judges the files anew, so it adopts a certificate once that has become valid.
     ///
     /// # Errors
-    /// [`TlsError`]. The configuration is then unchanged.
+    /// [`TlsError`] for files that cannot work; the previous ones stay. A bad certificate for clients
+    /// does not delay the renewal of the node's own, nor the other way round.
     pub fn reload(&self) -> Result<bool, TlsError> {
-        let current = self.files.read(&self.cluster, self.clock)?;
-        let changed = current.bytes != self.current.load().bytes;
+        let (files, clock, current) = (&self.files, self.clock, self.current.load_full());
+        let internal = files.read_internal(&self.cluster).and_then(|new| {
+            new.may_replace(&current.internal, self.host.as_deref(), clock)?;
+            Ok(new)
+        });
+        let serving = files.read_serving().and_then(|new| {
+            if let (Some(new), Some(old)) = (&new, &current.serving) {
+                new.may_replace(old, clock)?;
+            }
+            Ok(new)
+        });
+
+        let next_internal = internal.as_ref().unwrap_or(&current.internal);
+        let next_serving = serving.as_ref().unwrap_or(&current.serving);
+        let changed = *next_internal != current.internal || *next_serving != current.serving;
         if changed {
-            self.current.store(Arc::new(current));
+            let next = files.build(next_internal.clone(), next_serving.clone(), clock)?;
+            let expires_at_s = next.expires_at_s;
+            self.current.store(Arc::new(next));
+            tracing::info!(expires_at_s, "reloaded certificates");
         }
-        Ok(changed)
+        internal.and(serving).map(|_| changed)
     }
 
     /// When the first of this node's certificates expires, in seconds since 1970.

@@ -379,6 +379,13 @@ impl TokenKeys {
         Ok(())
     }
 
+    /// The first fault of a set that has only faulty keys. An empty set, or one that retires a key,
+    /// is a deliberate revocation.
+    pub(crate) fn total_fault(&self) -> Option<&String> {
+        let is_void = self.keys.is_empty() && self.retired.is_empty();
+        self.skipped.first().filter(|_| is_void)
+    }
+
     /// The number of usable keys.
     #[must_use]
     pub fn usable(&self) -> usize {

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use axum::body::{Body, Bytes, to_bytes};
+use carillon_auth::reload;
 use carillon_config::key_url;
 use http::{Request, StatusCode, header, request};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -45,22 +46,29 @@ static SYSTEM_CAS: LazyLock<RootCertStore> = LazyLock::new(|| {
 });
 
 /// Returns the CAs of the system, and those in the `ca_file` of a section of the configuration. Each
-/// call reads that file again.
+/// call reads that file again; while it is unusable, its last usable content counts.
 ///
 /// # Errors
-/// If the file cannot be read, or has no certificate.
+/// If the file has never had a certificate.
 pub fn trusted_cas(section: &str, ca_file: Option<&Path>) -> anyhow::Result<RootCertStore> {
     let mut cas = SYSTEM_CAS.clone();
     if let Some(file) = ca_file {
-        let failed = || format!("cannot read {section}.ca_file {}", file.display());
-        let pem = std::fs::read(file).with_context(failed)?;
-        // Like the system's list, the file may have entries that cannot be parsed. One valid CA is
-        // enough.
-        let certificates = CertificateDer::pem_slice_iter(&pem).filter_map(Result::ok);
-        let (added, _) = cas.add_parsable_certificates(certificates);
-        ensure!(added > 0, "{}: it has no certificate in PEM", failed());
+        let pem = reload::read(&format!("{section}.ca_file"), file, |pem| {
+            add_cas(&mut RootCertStore::empty(), pem)
+        });
+        pem.and_then(|pem| add_cas(&mut cas, &pem))
+            .map_err(anyhow::Error::msg)?;
     }
     Ok(cas)
+}
+
+/// Like the system's list, a file may have entries that cannot be parsed. One valid CA is enough.
+fn add_cas(cas: &mut RootCertStore, pem: &[u8]) -> Result<(), String> {
+    let certificates = CertificateDer::pem_slice_iter(pem).filter_map(Result::ok);
+    match cas.add_parsable_certificates(certificates) {
+        (0, _) => Err("it has no certificate in PEM".to_owned()),
+        _ => Ok(()),
+    }
 }
 
 /// The TLS settings of a client that trusts these CAs.

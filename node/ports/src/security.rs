@@ -19,6 +19,7 @@ use carillon_auth::api_keys::{ApiKey, DEVELOPMENT_SECRET, random_token};
 use carillon_auth::caller::{Access, AuthenticationError, AuthorizationError, Caller, Credentials};
 use carillon_auth::console::{ConsoleSession, SessionError, SessionKeys};
 use carillon_auth::issuers::Issuer;
+use carillon_auth::reload;
 use carillon_auth::signing_key::SigningKey;
 use carillon_auth::tls::Tls;
 use carillon_auth::token_checks::TokenCheck;
@@ -80,6 +81,7 @@ impl Security {
                     tracing::warn!("tokens for any audience are accepted: set auth.audience");
                 }
                 let tls = Tls::with_clock(&config.cluster_name, tls.files(), clock::system_time);
+                let tls = tls.map(|tls| tls.reached_at(&config.peer_address()));
                 let credentials = Credentials::load(auth.files(), auth.rules())
                     .and_then(|credentials| credentials.with_issuers(auth.issuer_settings()));
                 let credentials = credentials.context("configuration section auth")?;
@@ -260,9 +262,6 @@ impl Security {
 
     /// Reloads the files periodically until the process ends.
     pub async fn watch_files(self: Arc<Self>) {
-        if self.state.is_none() {
-            return;
-        }
         let mut ticks = grid::interval(RELOAD_INTERVAL);
         let mut reported = String::new();
         loop {
@@ -292,30 +291,25 @@ impl Security {
         }
     }
 
-    /// Reloads certificates and credentials. An error in one does not prevent the reload of the
-    /// other.
+    /// Reloads certificates and credentials. An error in one does not prevent the reload of another.
+    /// The result also has the errors of the node's other credentials, such as those of its stores.
     fn reload(&self) -> anyhow::Result<()> {
-        let Some(state) = &self.state else {
-            return Ok(());
-        };
-        let tls = state.tls.reload();
-        let credentials = state.credentials.reload();
-        if let Ok(true) = tls {
-            let expires_at_s = state.tls.expires_at_s();
-            tracing::info!(expires_at_s = expires_at_s, "reloaded certificates");
-        }
-        if let Ok(true) = credentials {
-            tracing::info!("reloaded token keys and API keys");
-            self.announce_change();
-        }
-        match (tls, credentials) {
-            (Err(tls), Err(credentials)) => anyhow::bail!("{tls}; {credentials}"),
-            (tls, credentials) => {
-                tls?;
-                credentials?;
-                Ok(())
+        let mut errors = Vec::new();
+        if let Some(SecurityState { tls, credentials }) = &self.state {
+            errors.extend(tls.reload().err().map(|error| error.to_string()));
+
+            // A revoked key must close its streams, also while another file is unusable.
+            let before = credentials.fingerprint();
+            let reloaded = credentials.reload();
+            if matches!(reloaded, Ok(true)) || credentials.fingerprint() != before {
+                tracing::info!("reloaded token keys and API keys");
+                self.announce_change();
             }
+            errors.extend(reloaded.err().map(|error| error.to_string()));
         }
+        errors.extend(reload::errors());
+        anyhow::ensure!(errors.is_empty(), "{}", errors.join("; "));
+        Ok(())
     }
 }
 

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn result_has_no_path_of_the_secret() {
+    async fn request_is_signed_with_the_last_secret_when_its_file_is_gone() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let secret = format!("whsec_{}", "A".repeat(32));
         std::fs::write(file.path(), secret).expect("written");
@@ -121,7 +121,7 @@ mod tests {
         let client = client.expect("a client");
         drop(file);
         let sent = send(&client, v1::WebhookEvent::default()).await;
-        let message = sent.expect_err("no secret").message;
-        assert!(message.ends_with("webhooks.secret_file"), "{message}");
+        let message = sent.expect_err("no backend").message;
+        assert!(!message.contains("webhooks.secret_file"), "{message}");
     }
 }

@@ -17,6 +17,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use carillon_api::recent_errors::{self, RecentError};
+use carillon_auth::reload;
 use carillon_clock::now;
 use carillon_config::WebhooksConfig;
 use carillon_http::{HttpClient, RootCertStore, trusted_cas};
@@ -250,26 +251,30 @@ fn millis(time: Duration) -> u32 {
     u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// Reads the signing key: base64 after `whsec_`, or else the text itself.
+/// Reads the signing key. While the file is unusable, the last usable key stays.
 fn read_secret(file: &Path) -> anyhow::Result<hmac::Key> {
-    let text = std::fs::read_to_string(file)
-        .with_context(|| format!("cannot read the webhook secret {}", file.display()))?;
-    let text = text.trim();
+    let text = reload::read("the webhook secret", file, |text| {
+        parse_secret(text).map(drop)
+    });
+    text.and_then(|text| parse_secret(&text))
+        .map_err(anyhow::Error::msg)
+}
+
+/// Parses the signing key: base64 after `whsec_`, or else the text itself.
+fn parse_secret(text: &[u8]) -> Result<hmac::Key, String> {
+    let text = str::from_utf8(text).map_err(|_| "it is not text")?.trim();
     let bytes = match text.strip_prefix(SECRET_PREFIX) {
-        Some(encoded) => STANDARD.decode(encoded).with_context(|| {
-            format!(
-                "the webhook secret in {} is not base64 after {SECRET_PREFIX}",
-                file.display()
-            )
-        })?,
+        Some(encoded) => STANDARD
+            .decode(encoded)
+            .map_err(|_| format!("it is not base64 after {SECRET_PREFIX}"))?,
         None => text.as_bytes().to_vec(),
     };
-    ensure!(
-        bytes.len() >= SECRET_BYTES_MIN,
-        "the webhook secret in {} has {} bytes; the minimum is {SECRET_BYTES_MIN}",
-        file.display(),
-        bytes.len()
-    );
+    if bytes.len() < SECRET_BYTES_MIN {
+        let length = bytes.len();
+        return Err(format!(
+            "it has {length} bytes; the minimum is {SECRET_BYTES_MIN}"
+        ));
+    }
     Ok(hmac::Key::new(hmac::HMAC_SHA256, &bytes))
 }
 

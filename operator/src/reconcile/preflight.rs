@@ -25,6 +25,7 @@ use crate::build::{Context, pod};
 use crate::cluster::Connect;
 use crate::observe::Kubernetes;
 use crate::queue::key;
+use crate::references::{INVALID_REFERENCE, References};
 use crate::{apply, maintenance, preflight, specs};
 
 /// Returns a running member that must stop for the spec, unless a ready member has that spec already.
@@ -125,7 +126,42 @@ impl<C: Connect> Reconciler<C> {
         Some(when)
     }
 
-    /// Checks the Secrets and the Pods of the spec, and reads the result of its preflight Pod.
+    /// Reads the objects that the spec refers to, if the spec or a watch shows a change.
+    pub(super) async fn read_references(
+        &self,
+        context: &Context<'_>,
+        files: &NodeFiles,
+        cache: &mut ApplyCache,
+    ) {
+        let references = References::of(context, files);
+        if self.referrers.follow(key(context.cluster), &references) {
+            cache.references = None;
+            cache.is_ca_stale = context.cluster.spec.tls.secret.is_some();
+        }
+        if cache.references.is_some() {
+            return;
+        }
+
+        // After an error the findings stay unknown, so the next reconciliation reads again.
+        match references.read(&self.client, context.namespace).await {
+            Ok(findings) => {
+                if let Some(note) = &findings.obstacle {
+                    self.events
+                        .warning(context.cluster, INVALID_REFERENCE, note)
+                        .await;
+                }
+                cache.references = Some(findings);
+            }
+            Err(error) => {
+                let note = format!("{error}; the operator tries again");
+                self.events
+                    .warning(context.cluster, "UnreadableReference", &note)
+                    .await;
+            }
+        }
+    }
+
+    /// Checks the references and the Pods of the spec, and reads the result of its preflight Pod.
     pub(super) async fn preflight(
         &self,
         context: &Context<'_>,
@@ -135,7 +171,18 @@ impl<C: Connect> Reconciler<C> {
         cache: &mut ApplyCache,
     ) -> Preflight {
         let member = member_to_check(context, (desired, observed), kubernetes);
-        // `check` reads the Secrets. It makes the dry run of a Pod only if it gets a member.
+        let Some(findings) = &cache.references else {
+            let message = "cannot read an object that the spec refers to; the events say why";
+            return Preflight::Failed(message.to_owned());
+        };
+        // A node starts with an expired certificate. So that stops a new spec, but no repair.
+        let is_new = member.is_some() || observed.existing_cluster_id.is_none();
+        let fault = findings.serving_fault(Timestamp::now()).filter(|_| is_new);
+        let obstacle = findings.obstacle.clone();
+        if let Some(message) = obstacle.or(fault.map(|fault| fault.message)) {
+            return Preflight::Failed(message);
+        }
+
         if !cache.has_passed_preflight(&desired.revision) {
             let mut pods = observed.pods.iter();
             let outdated = pods.find(|(_, pod)| pod.revision != desired.revision);
@@ -143,8 +190,9 @@ impl<C: Connect> Reconciler<C> {
             let missing = member
                 .as_ref()
                 .filter(|_| observed.existing_cluster_id.is_some());
-            let outdated = outdated.map(|(member, _)| member).or(missing);
-            if let Err(error) = preflight::check(&self.client, context, files, outdated).await {
+            if let Some(outdated) = outdated.map(|(member, _)| member).or(missing)
+                && let Err(error) = preflight::check(&self.client, context, files, outdated).await
+            {
                 return Preflight::Failed(error.to_string());
             }
             cache.preflight_passed = Some((desired.revision.clone(), Instant::now()));

@@ -48,18 +48,18 @@ impl<C: Connect> Reconciler<C> {
         let hash = inputs_hash(context, all, &observation.kubernetes.files);
         let is_current = cache.is_current(&hash);
         let now = Instant::now();
-        // No watch reports a change of a provided CA, the join token or the log archive.
+        // No watch reports a change of the join token or the log archive.
         let is_poll_due = !cache.checked_recently();
 
         let rotation = cache.rotation.as_ref();
         let is_rotation_due = rotation.is_some_and(|rotation| rotation.retry_at <= now);
-        let has_provided_ca = context.cluster.spec.tls.secret.is_some();
         let mut certificates = Ok(());
-        if !is_current || is_rotation_due || (has_provided_ca && is_poll_due) {
+        if !is_current || is_rotation_due || cache.is_ca_stale {
             self.must_lead()?;
             certificates = self
                 .reconcile_certificates(context, inputs.members, cache)
                 .await;
+            cache.is_ca_stale &= certificates.is_err();
         }
 
         // New members read the join token from a Secret. Write it if it has changed, or if the
@@ -79,7 +79,7 @@ impl<C: Connect> Reconciler<C> {
         if is_poll_due || cache.archived_since.is_none() {
             self.read_archive(context, observation, cache).await;
         }
-        if is_poll_due && certificates.is_ok() {
+        if is_poll_due {
             cache.checked_at = Some(now);
         }
         if is_current {

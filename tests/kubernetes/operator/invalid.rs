@@ -197,7 +197,7 @@ async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> any
         ),
         (
             json!({"podTemplate": {"serviceAccountName": "typo"}}),
-            "rejects the Pods of this spec",
+            "the ServiceAccount typo does not exist",
             json!({"podTemplate": {"serviceAccountName": null}}),
         ),
     ] {

@@ -208,7 +208,13 @@ fn invalid_credential_file_does_not_block_the_other() {
         .expect("known");
     fs::write(path("jwks"), "broken").expect("written");
     fs::write(path("keys"), "").expect("written");
+    let before = credentials.fingerprint();
     credentials.reload().expect_err("one is broken");
+    assert_ne!(
+        credentials.fingerprint(),
+        before,
+        "streams must be checked again"
+    );
     let rejected = credentials.identify(Some(&authorization), 0);
     assert_eq!(
         rejected,
@@ -282,4 +288,27 @@ fn records_of_api_key_act_while_its_entry_allows_them() {
         );
         assert_eq!(found, (authenticates, is_trusted), "{text}");
     }
+}
+
+#[test]
+fn key_set_without_a_usable_key_replaces_a_working_one_only_if_it_is_empty() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let write = |keys: &str| fs::write(&file, format!("{{\"keys\": [{keys}]}}")).expect("written");
+    write(&format!(
+        "{{\"kty\": \"oct\", \"k\": \"{}\"}}",
+        "A".repeat(43)
+    ));
+    let files = CredentialFiles {
+        jwks: Some(file.path().to_owned()),
+        api_keys: None,
+    };
+    let credentials = Credentials::load(files, TokenRules::default()).expect("usable");
+    let usable = || credentials.issuers()[0].key_counts().0;
+
+    write(r#"{"kty": "oct", "k": "AAAA"}"#);
+    credentials.reload().expect_err("the key is too short");
+    assert_eq!(usable(), 1);
+    write("");
+    assert!(credentials.reload().expect("a revocation"));
+    assert_eq!(usable(), 0);
 }

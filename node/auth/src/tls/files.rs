@@ -1,7 +1,8 @@
 //! Reads the certificate files and builds the TLS configurations.
 //!
-//! The node does this at its start and at each reload. It gets either all configurations or an
-//! error that names the file, so a partly replaced set of files changes nothing.
+//! The node does this at its start and at each reload. The files have two parts: the CAs with the
+//! node's own certificate, and the certificate for clients. A part is used whole or not at all, so
+//! partly replaced files change nothing.
 //!
 //! There is one configuration for each kind of port: `closed` for nodes and operators, `open` for
 //! gRPC clients, `pages` for the console, and `web` for browser apps. `dial` is for connections to
@@ -9,11 +10,12 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
-use rustls::client::verify_server_name;
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{
     ClientHello, ParsedCertificate, ResolvesServerCert, VerifierBuilderError, WebPkiClientVerifier,
@@ -22,7 +24,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use super::{Clock, TlsConfigs};
-use crate::identity::{Identity, Role, not_after_s};
+use crate::identity::{self, Identity, Role, not_after_s};
 
 /// HTTP/2, the only protocol on the gRPC ports.
 const ALPN_HTTP2: &[u8] = b"h2";
@@ -68,12 +70,21 @@ impl TlsError {
     }
 }
 
-/// A certificate chain and its key, with the bytes of both files.
-struct LoadedCertificate {
+/// A certificate chain and the key that belongs to it.
+#[derive(PartialEq)]
+pub(super) struct LoadedCertificate {
+    /// The file of the chain, for errors.
+    path: PathBuf,
     /// The owner's certificate comes first. Never empty.
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
-    bytes: [Vec<u8>; 2],
+}
+
+/// The CAs, and the node's own certificate. They must fit each other, so they change together.
+#[derive(PartialEq)]
+pub(super) struct Internal {
+    cas: Vec<CertificateDer<'static>>,
+    own: LoadedCertificate,
 }
 
 /// Chooses the certificate of a port by the name that the client asks for (SNI). So clients that
@@ -104,11 +115,10 @@ fn has_name(key: &CertifiedKey, name: &str) -> bool {
 }
 
 impl TlsFiles {
-    /// Reads the files, and builds the configuration of each kind of port. The node's own
-    /// certificate must name a node of `cluster`.
-    pub(super) fn read(&self, cluster: &str, clock: Clock) -> Result<TlsConfigs, TlsError> {
-        let ca_bytes = read(&self.ca)?;
-        let roots = Arc::new(roots(&self.ca, &ca_bytes)?);
+    /// Reads the CAs and the node's own certificate, which must name a node of `cluster`.
+    pub(super) fn read_internal(&self, cluster: &str) -> Result<Arc<Internal>, TlsError> {
+        let cas = certificates(&self.ca, &read(&self.ca)?)?;
+        roots(&self.ca, &cas)?;
 
         let own = self.own.read()?;
         let path = &self.own.certificate;
@@ -120,29 +130,36 @@ impl TlsFiles {
             );
             return Err(TlsError::new(path, problem));
         }
+        Ok(Arc::new(Internal { cas, own }))
+    }
 
-        let clients = self
-            .clients
-            .as_ref()
-            .map(CertificateFiles::read)
-            .transpose()?;
+    /// Reads the certificate for clients, if there is one.
+    pub(super) fn read_serving(&self) -> Result<Option<Arc<LoadedCertificate>>, TlsError> {
+        let files = self.clients.as_ref();
+        files.map(|files| files.read().map(Arc::new)).transpose()
+    }
+
+    /// Builds the configuration of each kind of port.
+    pub(super) fn build(
+        &self,
+        loaded: Arc<Internal>,
+        serving: Option<Arc<LoadedCertificate>>,
+        clock: Clock,
+    ) -> Result<TlsConfigs, TlsError> {
+        let roots = Arc::new(roots(&self.ca, &loaded.cas)?);
+        let (own, path) = (&loaded.own, &self.own.certificate);
         // The earlier expiry of the two leaf certificates. Those of the CAs do not count.
-        let mut expires_at_s = own.expires_at_s(path)?;
-
-        // A reload compares these bytes to tell whether any file has changed.
-        let mut bytes = vec![ca_bytes];
-        bytes.extend(own.bytes.clone());
+        let mut expires_at_s = own.expires_at_s()?;
 
         // The ports for nodes and operators always present the node's own certificate.
         let internal = Certificates {
-            own: own.certified_key(path)?,
+            own: own.certified_key()?,
             clients: None,
         };
         let mut public = internal.clone();
-        if let (Some(files), Some(serving)) = (&self.clients, &clients) {
-            public.clients = Some(serving.certified_key(&files.certificate)?);
-            expires_at_s = expires_at_s.min(serving.expires_at_s(&files.certificate)?);
-            bytes.extend(serving.bytes.clone());
+        if let Some(serving) = &serving {
+            public.clients = Some(serving.certified_key()?);
+            expires_at_s = expires_at_s.min(serving.expires_at_s()?);
         }
 
         // The ports for browsers ask for no client certificate.
@@ -167,9 +184,10 @@ impl TlsFiles {
             open: Arc::new(open),
             pages: Arc::new(pages),
             web: Arc::new(web),
-            dial: Arc::new(client(&own, path, roots, clock)?),
+            dial: Arc::new(client(own, path, roots, clock)?),
             expires_at_s,
-            bytes,
+            internal: loaded,
+            serving,
         })
     }
 }
@@ -189,24 +207,115 @@ impl CertificateFiles {
                 ),
             )
         })?;
-        Ok(LoadedCertificate {
-            chain,
-            key,
-            bytes: [certificate_bytes, key_bytes],
-        })
+        let path = certificate.clone();
+        let loaded = LoadedCertificate { path, chain, key };
+        loaded.certified_key()?;
+        Ok(loaded)
     }
 }
 
 impl LoadedCertificate {
     /// Fails if the key does not belong to the certificate.
-    fn certified_key(&self, path: &Path) -> Result<Arc<CertifiedKey>, TlsError> {
+    fn certified_key(&self) -> Result<Arc<CertifiedKey>, TlsError> {
         CertifiedKey::from_der(self.chain.clone(), self.key.clone_key(), &provider())
             .map(Arc::new)
-            .map_err(|error| TlsError::new(path, error))
+            .map_err(|error| TlsError::new(&self.path, error))
     }
 
-    fn expires_at_s(&self, path: &Path) -> Result<i64, TlsError> {
-        not_after_s(&self.chain[0]).map_err(|error| TlsError::new(path, error))
+    fn expires_at_s(&self) -> Result<i64, TlsError> {
+        not_after_s(&self.chain[0]).map_err(|error| TlsError::new(&self.path, error))
+    }
+
+    /// Fails if a server could not use this certificate in place of `old`.
+    pub(super) fn may_replace(&self, old: &Self, clock: Clock) -> Result<(), TlsError> {
+        if self == old {
+            return Ok(());
+        }
+        let check_chain = |one: &Self| {
+            one.chain
+                .iter()
+                .try_for_each(|link| check_dates(link, clock))
+        };
+        check_dates(&self.chain[0], clock)
+            .and_then(|()| check_usage(&self.chain[0]))
+            // A client may find a path without an expired link, so a working chain may have one.
+            .and_then(|()| no_worse(self, old, check_chain))
+            .map_err(|problem| TlsError::new(&self.path, problem))
+    }
+}
+
+impl Internal {
+    /// Fails if other nodes would reject this node with these files in place of `old`.
+    pub(super) fn may_replace(
+        &self,
+        old: &Self,
+        host: Option<&str>,
+        clock: Clock,
+    ) -> Result<(), TlsError> {
+        if self == old {
+            return Ok(());
+        }
+        self.own.may_replace(&old.own, clock)?;
+
+        let check_trust = |one: &Self| {
+            let verified = one.verify(clock);
+            verified.map_err(|error| format!("the CAs in tls.ca reject the certificate: {error}"))
+        };
+        let check_host = |one: &Self| match (host, one.own.certified_key()) {
+            (Some(host), Ok(key)) if !has_name(&key, host) => Err(format!(
+                "the certificate lacks {host}, the name that other nodes connect to"
+            )),
+            _ => Ok(()),
+        };
+        no_worse(self, old, check_trust)
+            .and_then(|()| no_worse(self, old, check_host))
+            .map_err(|problem| TlsError::new(&self.own.path, problem))
+    }
+
+    /// Verifies the node's certificate as other nodes do, on both sides of a connection.
+    fn verify(&self, clock: Clock) -> Result<(), Box<dyn std::error::Error>> {
+        let (leaf, rest) = (&self.own.chain[0], &self.own.chain[1..]);
+        let roots = Arc::new(roots(&self.own.path, &self.cas)?);
+        let now = UnixTime::since_unix_epoch(clock.since_epoch());
+        let algorithms = provider().signature_verification_algorithms.all;
+        let parsed = ParsedCertificate::try_from(leaf)?;
+        verify_server_cert_signed_by_trust_anchor(&parsed, &roots, rest, now, algorithms)?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider()).build()?;
+        verifier.verify_client_cert(leaf, rest, now)?;
+        Ok(())
+    }
+}
+
+/// Fails if `new` fails a check that `old` passes. If both fail, the check may not apply to this
+/// cluster, and must not prevent a renewal.
+fn no_worse<T>(new: &T, old: &T, check: impl Fn(&T) -> Result<(), String>) -> Result<(), String> {
+    check(new).or_else(|problem| check(old).map_or(Ok(()), |()| Err(problem)))
+}
+
+fn check_dates(certificate: &CertificateDer<'_>, clock: Clock) -> Result<(), String> {
+    let parsed = identity::read(certificate).map_err(|error| error.to_string())?;
+    let validity = parsed.validity();
+    let [from, until] = [validity.not_before, validity.not_after]
+        .map(|time| Duration::from_secs(time.timestamp().try_into().unwrap_or(0)));
+    let (now, show) = (clock.since_epoch(), |time| {
+        humantime::format_rfc3339_seconds(UNIX_EPOCH + time)
+    });
+    if now < from {
+        return Err(format!("a certificate is not valid before {}", show(from)));
+    }
+    if now > until {
+        return Err(format!("a certificate expired at {}", show(until)));
+    }
+    Ok(())
+}
+
+fn check_usage(certificate: &CertificateDer<'_>) -> Result<(), String> {
+    let parsed = identity::read(certificate).map_err(|error| error.to_string())?;
+    match parsed.extended_key_usage() {
+        Ok(Some(usage)) if !usage.value.server_auth && !usage.value.any => {
+            Err("the certificate lacks the extended key usage serverAuth".to_owned())
+        }
+        _ => Ok(()),
     }
 }
 
@@ -249,11 +358,11 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
 
-fn roots(path: &Path, bytes: &[u8]) -> Result<RootCertStore, TlsError> {
+fn roots(path: &Path, cas: &[CertificateDer<'static>]) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(path, bytes)? {
+    for certificate in cas {
         roots
-            .add(certificate)
+            .add(certificate.clone())
             .map_err(|error| TlsError::new(path, error))?;
     }
     Ok(roots)

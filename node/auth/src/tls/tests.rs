@@ -372,3 +372,103 @@ async fn certificates_are_checked_against_the_given_clock() {
         assert_eq!(met.is_ok(), is_valid, "{met:?}");
     }
 }
+
+#[tokio::test]
+async fn files_that_cannot_work_do_not_replace_working_ones() {
+    let (ca, foreign) = (CertificateAuthority::new(), CertificateAuthority::new());
+    let (folder, files) = party(&ca, NODE, "127.0.0.1");
+    let server = Tls::load("demo", files).expect("usable");
+    let server = Arc::new(server.reached_at("127.0.0.1:7500"));
+    let issue =
+        |change: fn(&mut rcgen::CertificateParams)| ca.issue_with(&[NODE], &["127.0.0.1"], change);
+    let peer = ca.issue(&["carillon://demo/node/n2"], &["x"]);
+    for (said, trusted, own) in [
+        (
+            "expired at 2001",
+            &ca,
+            issue(|it| it.not_after = rcgen::date_time_ymd(2001, 1, 1)),
+        ),
+        (
+            "not valid before",
+            &ca,
+            issue(|it| it.not_before = rcgen::date_time_ymd(2190, 1, 1)),
+        ),
+        (
+            "serverAuth",
+            &ca,
+            issue(|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]),
+        ),
+        (
+            "reject",
+            &ca,
+            issue(|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]),
+        ),
+        ("reject", &ca, foreign.issue(&[NODE], &["127.0.0.1"])),
+        ("reject", &foreign, issue(|_| {})),
+        ("lacks 127.0.0.1", &ca, ca.issue(&[NODE], &["elsewhere"])),
+    ] {
+        write(folder.path(), trusted, &own);
+        let error = server.reload().expect_err(said).to_string();
+        assert!(error.contains(said), "{said}: {error}");
+        let met = meet(
+            &server,
+            ClientCertPolicy::Nodes,
+            with_certificate(&ca, &peer),
+        );
+        met.await.expect(said);
+    }
+}
+
+#[tokio::test]
+async fn serving_certificate_is_adopted_only_while_valid_and_delays_no_other() {
+    use std::sync::atomic::{AtomicU64, Ordering};
+    const YEAR_S: u64 = 365 * 86_400;
+    // The year 2020.
+    static NOW_S: AtomicU64 = AtomicU64::new(50 * YEAR_S);
+    let now = || UNIX_EPOCH + Duration::from_secs(NOW_S.load(Ordering::Relaxed));
+
+    let (ca, public) = (CertificateAuthority::new(), CertificateAuthority::new());
+    let (folder, mut files) = party(&ca, NODE, "node");
+    let (certificate, key) = (
+        folder.path().join("public.pem"),
+        folder.path().join("public.key"),
+    );
+    let serve = |from, until| {
+        let issued = public.issue_with(&[], &["127.0.0.1"], |params| {
+            params.not_before = rcgen::date_time_ymd(from, 1, 1);
+            params.not_after = rcgen::date_time_ymd(until, 1, 1);
+        });
+        fs::write(&certificate, issued.pem).expect("written");
+        fs::write(&key, issued.key_pem).expect("written");
+        rcgen::date_time_ymd(until, 1, 1).unix_timestamp()
+    };
+    serve(2000, 2200);
+    files.clients = Some(CertificateFiles {
+        certificate: certificate.clone(),
+        key: key.clone(),
+    });
+    let server = Arc::new(Tls::with_clock("demo", files, now).expect("usable"));
+
+    // The node's own certificate is renewed meanwhile.
+    serve(2000, 2001);
+    let end = rcgen::date_time_ymd(2150, 1, 1);
+    write(
+        folder.path(),
+        &ca,
+        &ca.issue_with(&[NODE], &["node"], |params| params.not_after = end),
+    );
+    server.reload().expect_err("expired");
+    assert_eq!(server.expires_at_s(), end.unix_timestamp());
+    let met = meet(
+        &server,
+        ClientCertPolicy::Clients,
+        client_config(&public, None),
+    );
+    met.await.expect("the previous certificate");
+
+    let until_s = serve(2022, 2100);
+    server.reload().expect_err("not valid yet");
+    NOW_S.fetch_add(5 * YEAR_S, Ordering::Relaxed);
+    assert!(server.reload().expect("valid now"));
+    assert_eq!(server.expires_at_s(), until_s);
+}

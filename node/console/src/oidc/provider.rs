@@ -7,7 +7,6 @@
 //! Owner of the state: [`Provider`], which keeps the last discovery. Invariants: no URL comes from a
 //! browser or a token, and strangers cause only a limited number of requests at a time.
 
-use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +15,7 @@ use axum::body::Bytes;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use carillon_auth::console::token_digest;
 use carillon_auth::issuers::FETCH_INTERVAL_MIN;
+use carillon_auth::reload;
 use carillon_auth::token_claims::{Claims, claim};
 use carillon_auth::tokens::{TokenKeys, TokenRules, Visibility};
 use carillon_config::{Config, OidcConfig};
@@ -90,14 +90,17 @@ fn client_and_secret(config: &OidcConfig) -> anyhow::Result<(HttpClient, Option<
     let cas = trusted_cas("console.oidc", config.ca_file.as_deref())?;
     let mut secret = None;
     if let Some(file) = &config.client_secret_file {
-        let failed = || {
-            format!(
-                "cannot read console.oidc.client_secret_file {}",
-                file.display()
-            )
-        };
-        let text = fs::read_to_string(file).with_context(failed)?;
-        secret = Some(text.trim().to_owned());
+        let text =
+            reload::read(
+                "console.oidc.client_secret_file",
+                file,
+                |text| match str::from_utf8(text).map(str::trim) {
+                    Ok("") | Err(_) => Err("it has no text".to_owned()),
+                    Ok(_) => Ok(()),
+                },
+            );
+        let text = text.map_err(anyhow::Error::msg)?;
+        secret = Some(String::from_utf8_lossy(&text).trim().to_owned());
     }
     Ok((HttpClient::new(cas), secret))
 }

@@ -118,11 +118,35 @@ fn old_key_stays_while_files_are_invalid() {
         let error = watcher.previous.clone().err().expect(problem);
         assert!(error.contains(problem), "{error}");
         assert!(error.contains("COLD_CREDENTIALS_DIR"), "{error}");
-        assert!(watcher.has_warned);
+        assert!(watcher.failed_polls > 0);
     }
     mount(directory.path(), "..new", &[(ID, "b"), (SECRET, "2")]);
     assert_eq!(poll(&mut watcher), None);
     let rejected = watcher.poll(|_| Err::<(), _>(anyhow::anyhow!("no client")));
     assert_eq!(rejected, None);
-    assert_eq!(poll(&mut watcher).as_deref(), Some("b 2"));
+    let adopted = (0..super::POLLS_PER_ATTEMPT).find_map(|_| poll(&mut watcher));
+    assert_eq!(adopted.as_deref(), Some("b 2"));
+}
+
+#[test]
+fn rejected_keys_are_reported_until_the_store_accepts_them() {
+    let directory = tempfile::tempdir().unwrap();
+    write(directory.path(), &[(ID, "old"), (SECRET, "old")]);
+    let sources = sources(directory.path(), &[]);
+    let settings = sources.read().unwrap();
+    let mut watcher = Watcher::new("s3://rejecting", sources, settings);
+    let is_reported = || {
+        carillon_auth::reload::errors()
+            .concat()
+            .contains("s3://rejecting")
+    };
+
+    write(directory.path(), &[(ID, "new"), (SECRET, "new")]);
+    for _ in 0..2 {
+        assert_eq!(watcher.poll::<()>(|_| anyhow::bail!("rejected")), None);
+    }
+    assert!(is_reported());
+    let adopted = (0..super::POLLS_PER_ATTEMPT).find_map(|_| poll(&mut watcher));
+    assert_eq!(adopted.as_deref(), Some("new new"));
+    assert!(!is_reported());
 }

@@ -287,8 +287,11 @@ impl Node {
             )),
             lifetime_s.filter(|left_s| *left_s < CERTIFICATE_LIFETIME_S_MIN).map(|left_s| Problem::new(
                 Kind::CertificateExpiring,
-                Warning,
-                format!("a certificate of node {node} expires in {}h", left_s.max(0) / 3_600),
+                if left_s < 0 { Critical } else { Warning },
+                match left_s {
+                    ..0 => format!("a certificate of node {node} has expired, so new connections fail"),
+                    _ => format!("a certificate of node {node} expires in {}h", left_s / 3_600),
+                },
                 "renew it; the node reloads its files",
             )),
             self.expiring_api_keys(),
