@@ -26,7 +26,6 @@ use crate::build::kinds::{CONFIG_MAP, Kind, SECRET, SERVICE_ACCOUNT};
 use crate::build::{Context, names, pod};
 use crate::ca::{CERTIFICATE, KEY};
 use crate::queue::Key;
-use crate::status::Failure;
 use crate::tls::{self, Validity};
 
 /// The kinds of references.
@@ -46,7 +45,7 @@ pub struct References {
 }
 
 impl References {
-    /// Collects the references from a Pod of the spec, so that no field of the spec is forgotten.
+    /// Collects the references from a Pod of the spec, so that no field of the spec is left out.
     pub fn of(context: &Context<'_>, files: &NodeFiles) -> References {
         let (spec, member) = (&context.cluster.spec, MemberName::new(context.name, 0));
         let pod = pod::pod(context, files, &member, &Start::Join).body;
@@ -215,7 +214,7 @@ fn serving_validity(secret: &Value) -> Result<Validity, tls::TlsError> {
 }
 
 /// The reason of a condition, and its message.
-type Fault = (&'static str, String);
+pub type Fault = (&'static str, String);
 
 /// What the last read of the references has found. It has no secrets.
 #[derive(Debug, Clone, Default)]
@@ -228,7 +227,7 @@ pub struct Findings {
 
 impl Findings {
     /// Why clients could not use the serving certificate at this time.
-    pub fn serving_fault(&self, now: Timestamp) -> Option<Failure> {
+    pub fn serving_fault(&self, now: Timestamp) -> Option<Fault> {
         let (what, validity) = self.serving.as_ref()?;
         let time = |seconds| Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX);
         let (reason, message) = match validity {
@@ -246,7 +245,7 @@ impl Findings {
             Ok(_) => return None,
         };
         let message = format!("spec.tls.servingCertificate: {message}");
-        Some(Failure { reason, message })
+        Some((reason, message))
     }
 }
 
@@ -410,7 +409,7 @@ mod tests {
             let (mut findings, keys) = (Findings::default(), &references.required[&serving]);
             references.examine(&serving, keys, secret.as_ref(), &mut findings);
             let fault = findings.serving_fault(Timestamp::from_second(now_s).expect("a time"));
-            (fault.map(|fault| fault.reason), findings.obstacle.is_some())
+            (fault.map(|(reason, _)| reason), findings.obstacle.is_some())
         };
 
         let good = || secret(&one.certificate, &one.key);

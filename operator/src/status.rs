@@ -624,8 +624,8 @@ fn certificates(facts: &Facts<'_>) -> ConditionState {
         let message = "cannot read an object that the spec refers to; the events say why";
         return condition_state("CertificatesValid", false, "Unreadable", message);
     };
-    if let Some(fault) = references.serving_fault(facts.now.0) {
-        return condition_state("CertificatesValid", false, fault.reason, fault.message);
+    if let Some((reason, message)) = references.serving_fault(facts.now.0) {
+        return condition_state("CertificatesValid", false, reason, message);
     }
     match &facts.certificates {
         None => condition_state(

@@ -115,7 +115,7 @@ impl Tls {
     }
 
     /// Reads the files again, and returns whether it has adopted any. Existing connections stay open.
-    /// Each call judges the files anew, so it adopts a certificate once that has become valid.
+    /// Each call judges the files again, so it adopts a certificate once that has become valid.
     ///
     /// # Errors
     /// [`TlsError`] for files that cannot work; the previous ones stay. A bad certificate for clients

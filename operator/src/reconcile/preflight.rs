@@ -179,7 +179,7 @@ impl<C: Connect> Reconciler<C> {
         let is_new = member.is_some() || observed.existing_cluster_id.is_none();
         let fault = findings.serving_fault(Timestamp::now()).filter(|_| is_new);
         let obstacle = findings.obstacle.clone();
-        if let Some(message) = obstacle.or(fault.map(|fault| fault.message)) {
+        if let Some(message) = obstacle.or(fault.map(|(_, message)| message)) {
             return Preflight::Failed(message);
         }
 

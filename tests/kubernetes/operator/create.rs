@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, ensure};
-use carillon_e2e::chat::{Kind, NAME, READY_LIMIT, Test, message};
+use carillon_e2e::chat::{ChatCluster, Kind, NAME, READY_LIMIT, Test, is, message, reason};
 use carillon_tests::harness::CertificateAuthority;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::DeleteParams;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::command::{chat_connects, printed, sign_in_to_console};
 use crate::rolling_update::restart_pod;
@@ -41,7 +41,7 @@ async fn new_cluster_in_three_zones_serves_clients() -> anyhow::Result<()> {
     });
     Test::new(test, spec, Kind::Planned)
         .with_secret(own.clone())
-        .with_secret(public)
+        .with_secret(public.clone())
         .created_while_operators_are_killed()
         .run(async |trial| {
             let seen = trial.chat.ready().await?;
@@ -71,10 +71,10 @@ async fn new_cluster_in_three_zones_serves_clients() -> anyhow::Result<()> {
             // The load uses status.clientAddress and the own CA. The public name has the other CA.
             let internal = format!("{NAME}-client.{}.svc:7400", trial.chat.namespace.name);
             ensure!(status.client_address == Some(internal), "{status:?}");
-            let public = trial
+            let answer = trial
                 .chat
                 .answers_page_at(PUBLIC_HOST, public_authority.pem(), page);
-            ensure!(public.await? == 200);
+            ensure!(answer.await? == 200);
             chat_connects(trial).await?;
             let settings = printed(trial, &["admin", NAME, "settings"]).await?;
             let is_manual = |line: &str| {
@@ -98,11 +98,12 @@ async fn new_cluster_in_three_zones_serves_clients() -> anyhow::Result<()> {
                 ensure!(restarts == 0, "{:?} has restarted", pod.metadata.name);
             }
 
-            // A Pod is recreated although the CA is missing. A change makes the operator read it.
+            serving_secret_is_watched(&trial.chat, public).await?;
+
+            // A Pod is recreated although the CA is missing.
             let (chat, secrets) = (&trial.chat, trial.chat.namespace.api::<Secret>());
             let annotated = |value: &str| json!({"service": {"annotations": {"changed": value}}});
             secrets.delete(OWN, &DeleteParams::default()).await?;
-            chat.change(annotated("once")).await?;
             let is_named = |seen: &_| message(seen, "Ready").contains(OWN);
             chat.until("to name the Secret", READY_LIMIT, is_named)
                 .await?;
@@ -112,4 +113,20 @@ async fn new_cluster_in_three_zones_serves_clients() -> anyhow::Result<()> {
             Ok(())
         })
         .await
+}
+
+/// The status of an idle cluster follows the Secret of its serving certificate.
+async fn serving_secret_is_watched(chat: &ChatCluster, secret: Value) -> anyhow::Result<()> {
+    let secrets = chat.namespace.api::<Secret>();
+    secrets.delete("public", &DeleteParams::default()).await?;
+    let is_shown =
+        |seen: &_| reason(seen) == "InvalidReference" && is(seen, "CertificatesValid", "False");
+    chat.until("to miss the Secret", READY_LIMIT, is_shown)
+        .await?;
+
+    chat.namespace.create::<Secret>(secret).await?;
+    let is_mended = |seen: &_| is(seen, "Ready", "True") && is(seen, "CertificatesValid", "True");
+    chat.until("to find the Secret", READY_LIMIT, is_mended)
+        .await?;
+    Ok(())
 }

@@ -205,9 +205,9 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
             let resumed = resume.output().await?;
             ensure!(resumed.status.success(), "{resumed:?}");
 
-            // The node reads the changed Secret without a restart.
+            // The node reads the changed Secret without a restart, and keeps the working settings.
             break_credentials(&trial.chat).await?;
-            reports_problem(&trial.chat, "ArchiveLagging").await?;
+            reports_problem(&trial.chat, "CredentialReloadFailed").await?;
             trial.chat.ready().await.map(drop)
         })
         .await
