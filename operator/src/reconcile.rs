@@ -58,6 +58,7 @@ use crate::observe::{self, Kubernetes, Objects};
 use crate::placement;
 use crate::problems::Diagnosis;
 use crate::queue::{Key, key};
+use crate::references::Referrers;
 use crate::releases;
 use crate::resolve::{self, NodeImages, Target};
 use crate::revisions;
@@ -169,6 +170,7 @@ pub struct Reconciler<C> {
     pub connect: C,
     pub leadership: Leadership,
     pub events: Events,
+    pub referrers: Referrers,
     images: NodeImages,
     /// The DNS domain of the Kubernetes cluster, such as `cluster.local`.
     cluster_domain: String,
@@ -239,6 +241,7 @@ impl<C: Connect> Reconciler<C> {
             events,
             images,
             cluster_domain,
+            referrers: Referrers::default(),
             dirty: Mutex::default(),
             cache: Mutex::default(),
         }
@@ -252,6 +255,7 @@ impl<C: Connect> Reconciler<C> {
             .unwrap_or_else(|held| held.into_inner())
             .remove(&key);
         self.take_dirty(&key);
+        self.referrers.remove(&key);
         self.rollouts.end(&key);
     }
 
@@ -366,6 +370,7 @@ impl<C: Connect> Reconciler<C> {
             mistake,
         };
 
+        self.read_references(&context, &files, &mut cache).await;
         let mut goal = self.resolve_goal(&inputs, &mut cache).await;
         self.cancel_finalization(&inputs, &goal.desired).await;
         let observed = &observation.observed;
@@ -560,6 +565,7 @@ impl<C: Connect> Reconciler<C> {
                 .as_ref()
                 .and_then(|id| backups::summary(id, &objects.backups, cache.archived_since)),
             certificates,
+            references: cache.references.as_ref(),
             deletion_policy: outcome.deletion_policy,
             diagnosis: observation.diagnosis.as_ref(),
             console_url: console::url(context),
