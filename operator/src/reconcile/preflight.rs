@@ -19,7 +19,7 @@ use kube::ResourceExt;
 
 use super::{Inputs, ReconcileError, Reconciler};
 use crate::apply_cache::ApplyCache;
-use crate::build::config;
+use crate::build::config::{self, NodeFiles};
 use crate::build::kinds::POD;
 use crate::build::{Context, pod};
 use crate::cluster::Connect;

@@ -7,8 +7,8 @@ use carillon_operator::build::pod;
 use carillon_operator::observe::{self, Objects};
 use carillon_operator::problems::{self, Diagnosis};
 use carillon_operator::resolve::{self, NodeImages};
-use carillon_operator::scaling;
 use carillon_operator::status::{self, Facts};
+use carillon_operator::{revisions, scaling};
 use carillon_operator_plan::{MemberName, Start, plan};
 use carillon_proto::admin::{Health, ListProblemsResponse, Problem, ProblemKind, Severity};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -40,7 +40,8 @@ fn without_report(are_ready: bool, diagnosis: Option<&Diagnosis>) -> ImClusterSt
     for pod in observed.pods.values_mut() {
         (pod.started, pod.ready_since_s) = (are_ready, are_ready.then_some(1));
     }
-    let mut desired = resolve::desired(&context, &files, None);
+    let target = resolve::target(&cluster, &NodeImages::default(), &[], &[], None);
+    let mut desired = resolve::desired(&context, &files, &target);
     desired.nodes = 3;
     let damping = scaling::damp(&cluster, &observed, &mut desired.clone());
     let facts = Facts {
@@ -51,7 +52,7 @@ fn without_report(are_ready: bool, diagnosis: Option<&Diagnosis>) -> ImClusterSt
         desired: &desired,
         observed: &observed,
         plan: &plan(&desired, &observed),
-        target: &resolve::target(&cluster, &NodeImages::default(), &[], None),
+        target: &target,
         cluster: None,
         kubernetes: &kubernetes,
         update_pending: None,
@@ -62,7 +63,8 @@ fn without_report(are_ready: bool, diagnosis: Option<&Diagnosis>) -> ImClusterSt
         diagnosis,
         console_url: None,
         valid_spec: String::new(),
-        good_spec: None,
+        rollout: revisions::record(&context, (&desired, &observed), &kubernetes),
+        references: None,
         failure: None,
     };
     status::status(&facts, &ImClusterStatus::default())

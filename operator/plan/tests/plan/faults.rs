@@ -43,7 +43,7 @@ pub fn fail(world: &mut World) {
                 empty_volume(world, &name);
             }
         }
-        37 if !fragile => evict(world),
+        41 if !fragile => evict(world),
         _ => {}
     }
 }

@@ -64,7 +64,7 @@ const FAULTS: [fn(&mut World); 7] = [
             faults::delete_pod_of(world, name);
         }
     },
-    |_| {},
+    faults::cut,
 ];
 
 /// A healthy cluster whose next rollout has a canary.
