@@ -171,6 +171,7 @@ nav:
           - kubernetes/commands.md
           - kubernetes/status.md
           - kubernetes/scale.md
+          - kubernetes/rollouts.md
           - kubernetes/autoscaling.md
           - kubernetes/hibernate.md
           - kubernetes/placement.md

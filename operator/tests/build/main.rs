@@ -7,6 +7,7 @@ mod objects;
 mod observation;
 mod pods;
 mod push;
+mod revisions;
 mod shards;
 mod specs;
 mod status;
