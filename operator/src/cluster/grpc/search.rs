@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::{CALL_TIMEOUT, CONNECT_TIMEOUT, GrpcAdmin, dial};
 use crate::cluster::{AdminError, Candidates, Credentials, Endpoint};
 
-/// Time without any result after which one more member is asked. A hung member costs this much.
+/// Interval at which one more member is asked. A hung member costs this much.
 const TURN: Duration = Duration::from_millis(300);
 /// Maximum number of members that are asked at a time.
 const ASKING_MAX: usize = 24;
@@ -78,7 +78,7 @@ async fn view(
     Ok((admin, view, hosts.collect()))
 }
 
-/// Runs a search. It asks one more member after each result, and after each silent `TURN`.
+/// Runs a search. It asks one more member after each result, and after each `TURN`.
 async fn choose<A, F: Future<Output = Result<Answer<A>, String>>>(
     candidates: &Candidates,
     ask: impl Fn(Endpoint) -> F,
@@ -89,6 +89,7 @@ async fn choose<A, F: Future<Output = Result<Answer<A>, String>>>(
     let (mut asking, mut answered) = (FuturesUnordered::new(), BTreeMap::new());
     let mut failures = BTreeMap::new();
     let mut deadline = Instant::now() + SEARCH_TIMEOUT;
+    let mut turn = Instant::now() + TURN;
 
     while !search.is_done() && Instant::now() < deadline {
         if asking.len() < ASKING_MAX
@@ -98,7 +99,7 @@ async fn choose<A, F: Future<Output = Result<Answer<A>, String>>>(
             let asked = ask(endpoint.clone());
             asking.push(async move { (host, asked.await) });
         }
-        match timeout_at(deadline.min(Instant::now() + TURN), asking.next()).await {
+        match timeout_at(deadline.min(turn), asking.next()).await {
             Ok(Some((host, Ok((admin, view, reached))))) => {
                 if view.shows_quorum() {
                     deadline = deadline.min(Instant::now() + BETTER_VIEW_WAIT);
@@ -110,7 +111,8 @@ async fn choose<A, F: Future<Output = Result<Answer<A>, String>>>(
                 search.failed(&host);
                 failures.insert(host, reason);
             }
-            Ok(None) | Err(_) => {}
+            Ok(None) => break,
+            Err(_) => turn = Instant::now() + TURN,
         }
     }
 
@@ -193,7 +195,7 @@ mod tests {
             let member = |index| (index > 0).then_some((250, nodes - 1, true));
             let (believed, connections, took) = run(nodes, member).await;
             assert_eq!(believed, Some(1));
-            assert!(connections <= 4 && took < Duration::from_secs(2));
+            assert!(connections <= 6 && took < Duration::from_secs(2));
         }
     }
 
@@ -201,7 +203,7 @@ mod tests {
     async fn outage_of_100_members_costs_few_connections() {
         let (believed, connections, took) = run(100, |_| Some((1_000, 100, false))).await;
         assert_eq!(believed, Some(0));
-        assert!(connections <= 16 && took < Duration::from_secs(5));
+        assert!(connections <= 20 && took < Duration::from_secs(5));
     }
 
     #[tokio::test(start_paused = true)]
