@@ -249,6 +249,8 @@ pub fn whole(world: &World) -> bool {
     let factor = world.desired.replication_factor as usize;
     factor > 1
         && world.cluster.factor() == factor
+        // A node without replicas counts, too: the cluster marks none as lost while half are down.
+        && world.cluster.nodes.keys().all(|id| world.up(*id))
         && world
             .cluster
             .nodes
