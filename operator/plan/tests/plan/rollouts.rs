@@ -64,7 +64,14 @@ const FAULTS: [fn(&mut World); 7] = [
             faults::delete_pod_of(world, name);
         }
     },
-    faults::cut,
+    |world| {
+        // A member that is cut off for longer is rightly replaced.
+        (
+            world.desired.replacement.after_s,
+            world.cluster.settings.lost_after_s,
+        ) = (100, 100);
+        faults::cut(world);
+    },
 ];
 
 /// A healthy cluster whose next rollout has a canary.
