@@ -139,6 +139,8 @@ pub(crate) struct ApplyCache {
     /// The revision whose preflight Pod the API server has rejected.
     /// Its rollout continues without that Pod, unless a restore in place needs the check.
     pub preflight_pod_rejected: Option<Revision>,
+    /// The revisions whose last Pod the API server has rejected.
+    pub rejected_revisions: BTreeSet<Revision>,
     /// The earliest point in time of the log archive.
     pub archived_since: Option<Timestamp>,
     /// Postpones a move for a better spread over zones that has found no place.

@@ -40,6 +40,9 @@ use crate::ownership::{self, Ownership};
 /// The taint by which an administrator confirms that nothing runs on a Kubernetes node.
 const OUT_OF_SERVICE_TAINT: &str = "node.kubernetes.io/out-of-service";
 
+/// The taint of a cordoned Kubernetes node.
+const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
+
 /// The annotation with the Kubernetes node that the scheduler has selected for a volume.
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
@@ -578,11 +581,12 @@ pub fn is_ready(host: &Node) -> bool {
 
 fn parse_host(host: &Node, zone: String) -> plan::Host {
     let taints = host.spec.as_ref().and_then(|spec| spec.taints.as_ref());
-    let mut taints = taints.into_iter().flatten();
+    let has_taint = |key: &str| taints.into_iter().flatten().any(|taint| taint.key == key);
     plan::Host {
         zone,
         ready: is_ready(host),
-        out_of_service: taints.any(|taint| taint.key == OUT_OF_SERVICE_TAINT),
+        cordoned: has_taint(CORDON_TAINT),
+        out_of_service: has_taint(OUT_OF_SERVICE_TAINT),
     }
 }
 

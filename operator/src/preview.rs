@@ -106,6 +106,7 @@ fn observed(kubernetes: &Kubernetes, report: &ClusterReport, now_s: u64) -> Obse
             // The pair has the node's release and its zone.
             zone: report.nodes.get(&node.id)?.1.clone(),
             ready: node.up,
+            cordoned: false,
             out_of_service: false,
         };
         Some((pod.host.clone()?, host))

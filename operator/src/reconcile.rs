@@ -446,8 +446,12 @@ impl<C: Connect> Reconciler<C> {
         } = inputs.observation;
 
         let mut desired = resolve::desired(context, inputs.files, inputs.target);
-        desired.revisions =
-            revisions::read(context, kubernetes, inputs.observation.report.as_ref());
+        let report = inputs.observation.report.as_ref();
+        revisions::read(context, kubernetes, report, &mut desired);
+        cache
+            .rejected_revisions
+            .retain(|revision| desired.revisions.earlier.contains_key(revision));
+        desired.revisions.rejected = cache.rejected_revisions.clone();
         // An invalid spec may be an attempt to roll back.
         if inputs.mistake.is_some() && finalization::may_be_pending(inputs.observation) {
             desired.update_strategy.finalize_after_s = 0;

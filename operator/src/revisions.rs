@@ -62,16 +62,22 @@ pub fn spec_of(
     }
 }
 
-/// Returns what the plan needs to know about the revisions.
+/// Gives the plan what it needs to know about the revisions.
 pub fn read(
     context: &Context<'_>,
     kubernetes: &Kubernetes,
     report: Option<&ClusterReport>,
-) -> Revisions {
+    desired: &mut DesiredState,
+) {
     let cluster = context.cluster;
     let status = cluster.status.as_ref();
-    let stable = status.and_then(|status| status.rolled_out_revisions.last());
-    let stable = stable.cloned().map(Revision);
+    // The revisions of a cluster say nothing about the one that a restore in place has made of it.
+    let known_id = status.and_then(|status| status.cluster_id.as_ref());
+    let ids = known_id.zip(kubernetes.selection.cluster.as_ref());
+    if ids.is_some_and(|(known, present)| known != present) {
+        desired.rolled_out.clear();
+    }
+    let stable = desired.stable().cloned();
 
     let of_claims = kubernetes.claims.values().flat_map(|claim| &claim.revision);
     let used: BTreeSet<&Revision> = of_claims
@@ -89,12 +95,14 @@ pub fn read(
         ((*revision).clone(), EarlierRevision { has_warm })
     });
     let classes = [Volume::Data, Volume::Warm].map(|volume| pod::storage_class(cluster, volume));
-    Revisions {
+    desired.revisions = Revisions {
+        // Only the requests of the reconciler show these.
+        rejected: BTreeSet::new(),
         candidate: status.and_then(|status| stored_candidate(status.rollout.as_ref()?)),
         volumes: hash(json!(classes).to_string().as_bytes()),
         earlier: earlier.collect(),
         stable_obstacle: stable_spec.and_then(|spec| obstacle(cluster, spec, report)),
-    }
+    };
 }
 
 /// Returns why a member of a later revision could not run the stable spec.

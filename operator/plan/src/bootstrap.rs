@@ -207,12 +207,14 @@ fn create_missing_parts<'a>(
     if member.is_none_or(|member| member.pod.is_none()) && !is_ending {
         let is_own = member.and_then(Member::revision) == Some(revision);
         let is_candidate = rollout.verdict.is_some() && *revision == desired.revision;
-        plan.step(Step::CreatePod {
+        // The claim must have the revision first, as before a restart.
+        let change = member.and_then(|member| Rollout::change(member, revision));
+        plan.step(change.unwrap_or_else(|| Step::CreatePod {
             member: name.clone(),
             start,
             revision: revision.clone(),
             spreads: is_candidate && !is_own && desired.stable().is_some(),
-        });
+        }));
     }
 }
 

@@ -67,6 +67,8 @@ pub struct Revisions {
     pub volumes: String,
     /// The other revisions whose spec is known, so that the operator can create their Pods.
     pub earlier: BTreeMap<Revision, EarlierRevision>,
+    /// Those of them whose Pods the API server rejects, such as for a deleted PriorityClass.
+    pub rejected: BTreeSet<Revision>,
     /// Why no member can go from a later revision back to the stable one, human-readable.
     pub stable_obstacle: Option<String>,
 }
@@ -171,6 +173,11 @@ impl DesiredState {
         *revision == self.revision || self.tolerated.contains(revision)
     }
 
+    /// Whether a member of this revision has got the change. A tolerated stable revision is none.
+    pub(crate) fn is_change(&self, revision: &Revision) -> bool {
+        *revision == self.revision || (self.matches(revision) && Some(revision) != self.stable())
+    }
+
     /// The last revision that all members have run, as the status has it.
     pub fn stable(&self) -> Option<&Revision> {
         self.rolled_out.last()
@@ -179,7 +186,7 @@ impl DesiredState {
     /// The verdict that the status has for this spec.
     pub(crate) fn stored_verdict(&self) -> &Verdict {
         let is_ours = |stored: &&Candidate| {
-            self.matches(&stored.revision) && stored.volumes == self.revisions.volumes
+            self.is_change(&stored.revision) && stored.volumes == self.revisions.volumes
         };
         let stored = self.revisions.candidate.as_ref().filter(is_ours);
         stored.map_or(&Verdict::Pending, |stored| &stored.verdict)
@@ -187,7 +194,7 @@ impl DesiredState {
 
     /// Whether the operator can create a Pod of this revision.
     pub(crate) fn can_build(&self, revision: &Revision) -> bool {
-        self.matches(revision) || self.revisions.earlier.contains_key(revision)
+        *revision == self.revision || self.revisions.earlier.contains_key(revision)
     }
 
     /// Whether Pods of this revision are known to mount a second volume.

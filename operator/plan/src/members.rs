@@ -149,9 +149,9 @@ impl<'a> Member<'a> {
             return false;
         };
         // These have other causes. A new member may only lack a machine, and no data waits for it.
-        if !self.has_data()
+        if (!self.has_data() && pod.restarts == 0)
             || pod.lacks_data
-            || self.is_on_dead_host(observed)
+            || self.lacks_host(observed)
             || self.warm.is_some_and(|warm| warm.is_superseded)
         {
             return false;
@@ -173,13 +173,17 @@ impl<'a> Member<'a> {
         let is_marked = self.claim.is_some_and(|claim| claim.revision.is_some());
         let is_trying = is_marked && !self.has_been_ready() && self.pod.is_none_or(has_time);
         let will_return = self.misses_deadline(desired, observed) && self.can_return(desired);
-        self.has_data() && !self.is_on_dead_host(observed) && (is_trying || will_return)
+        self.has_data() && !self.lacks_host(observed) && (is_trying || will_return)
     }
 
-    /// The Kubernetes node of the member's Pod or volume is not ready, or no longer exists.
-    fn is_on_dead_host(&self, observed: &ObservedState) -> bool {
-        let is_dead = |name| observed.hosts.get(name).is_none_or(|host| !host.ready);
-        self.host().is_some_and(is_dead)
+    /// The member's Kubernetes node is dead, or does not let its Pod come back. No revision changes that.
+    pub(crate) fn lacks_host(&self, observed: &ObservedState) -> bool {
+        let host = self.host().and_then(|name| observed.hosts.get(name));
+        if self.pod.is_some_and(|pod| pod.host.is_some()) {
+            return host.is_none_or(|host| !host.ready);
+        }
+        // This is the host that the volume was created for. A network volume may have outlived it.
+        host.is_some_and(|host| !host.ready || host.cordoned)
     }
 
     /// The second volume with part of the member's data no longer exists. If the claim was

@@ -218,6 +218,8 @@ pub struct Host {
     /// Empty if it has none.
     pub zone: String,
     pub ready: bool,
+    /// It takes no new Pods, such as during its drain.
+    pub cordoned: bool,
     /// Tainted as out of service: an administrator confirms that nothing runs on it.
     pub out_of_service: bool,
 }

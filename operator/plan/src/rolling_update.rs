@@ -50,8 +50,6 @@ pub fn replace_broken(
     (members, rollout): (&Members<'_>, &Rollout<'_>),
     plan: &mut Plan,
 ) {
-    // Without a quorum, a canary could not get ready alone. Members that cannot run lose nothing by trying.
-    let takes_all = rollout.may_spread() && !observed.has_quorum();
     let mut has_canary = false;
 
     // Include members that are being removed: the cluster may need their data until the removal is
@@ -67,11 +65,12 @@ pub fn replace_broken(
         let Some(pod) = member.pod.filter(is_broken) else {
             continue;
         };
+        // Only a member that cannot run anyway loses nothing by an unproven revision.
         let is_late = observed.now_s >= pod.created_s + desired.update_strategy.progress_deadline_s;
         let is_hopeless =
             !member.has_been_ready() || pod.keeps_crashing() || (is_late && pod.restarts == 0);
         let is_admitted = (rollout.admits(member) && !has_canary)
-            || (takes_all && is_hopeless && member.fits(desired, &desired.revision));
+            || (rollout.skips_canary() && is_hopeless && member.fits(desired, &desired.revision));
         let repair = repair(desired, observed, rollout, (member, pod), is_admitted);
         if let Some((revision, why)) = repair.filter(|_| !plan.deletes(&member.name)) {
             has_canary |= rollout.is_pending() && *revision == desired.revision;
@@ -94,9 +93,9 @@ fn repair<'a>(
 ) -> Option<(&'a Revision, &'static str)> {
     // A Pod that only starts again, such as after an eviction, keeps a revision that has worked.
     let is_stuck = pod.trouble.is_some()
-        || !member.has_been_ready()
+        || (!member.has_been_ready() && Some(&pod.revision) != desired.stable())
         || observed.now_s >= pod.created_s + STUCK_AFTER_S;
-    if is_admitted && is_stuck && member.outdated(desired) {
+    if is_admitted && is_stuck && member.outdated(desired) && !member.lacks_host(observed) {
         let why = "the Pod cannot start, and its definition has changed";
         return Some((&desired.revision, why));
     }
@@ -104,7 +103,9 @@ fn repair<'a>(
     // The second case is a return whose record the previous plan has written.
     if let Some(stable) = desired.stable().filter(|stable| **stable != pod.revision)
         && (rollout.returns(member)
-            || member.revision() == Some(stable) && member.fits(desired, stable))
+            || member.revision() == Some(stable)
+                && desired.can_build(stable)
+                && member.fits(desired, stable))
     {
         let why = "the Pod cannot start, so the member returns to the stable revision";
         return Some((stable, why));

@@ -67,11 +67,24 @@ fn common_revision<'a>(
             && member.pod.is_none_or(|pod| pod.revision == *revision)
             && (member.ready() || member.has_been_ready())
     };
+    // The only member of a cluster soaks, too, so that it can still return.
+    let has_soaked = |member: &Member<'_>| member.ready_s(observed) >= Some(soak_s(desired));
+    let is_new = desired.stable().is_some_and(|stable| stable != revision);
+    if is_new && !members.staying().any(has_soaked) {
+        return None;
+    }
+
     // A canary must not become the stable revision because all others are lost. A restore in place can
     // be withdrawn, and the old cluster then needs its own stable revision.
     let is_complete =
         members.staying().count() >= desired.nodes as usize && observed.replacing.is_none();
     (is_complete && members.staying().all(has_run)).then_some(revision)
+}
+
+/// How long the canary must be ready, in seconds.
+fn soak_s(desired: &DesiredState) -> u64 {
+    let min_ready_s = desired.update_strategy.min_ready_s;
+    desired.soak_s().unwrap_or(0).max(min_ready_s)
 }
 
 /// The state of the rollout in one plan.
@@ -99,7 +112,13 @@ impl<'a> Rollout<'a> {
             contradiction: contradiction(desired, observed, members),
         };
         let stable = common_revision(desired, observed, members).or(desired.stable());
-        if !stable.is_some_and(|stable| desired.matches(stable)) {
+        // A change of the operator may wait for its maintenance window. It is a candidate from its first
+        // member on, also while the window is closed.
+        let has_begun =
+            rollout.changed().next().is_some() || *desired.stored_verdict() != Verdict::Pending;
+        let is_settled =
+            |stable| stable == &desired.revision || (desired.matches(stable) && !has_begun);
+        if !stable.is_some_and(is_settled) {
             rollout.verdict = Some(rollout.judge());
         }
         rollout
@@ -109,7 +128,7 @@ impl<'a> Rollout<'a> {
     pub fn changed(&self) -> impl Iterator<Item = &'a Member<'a>> {
         let is_changed = |member: &&Member<'_>| {
             let revision = member.revision();
-            revision.is_some_and(|revision| self.desired.matches(revision))
+            revision.is_some_and(|revision| self.desired.is_change(revision))
         };
         self.members.staying().filter(is_changed)
     }
@@ -121,10 +140,16 @@ impl<'a> Rollout<'a> {
             return stored.clone();
         }
 
-        // The first revision of a cluster has no other one to protect.
-        let is_first = self.desired.stable().is_none()
-            && self.changed().count() == self.members.staying().count();
-        let failure = self.changed().find_map(|member| self.failure(member));
+        // The first revision of a cluster has no other one to protect, also if a restore creates it.
+        let is_first = self.observed.existing_cluster_id.is_none()
+            || (self.desired.stable().is_none()
+                && self.changed().count() == self.members.staying().count());
+        // A member that leaves counts, too: its revision may be why it is lost.
+        let failure = self
+            .members
+            .all
+            .iter()
+            .find_map(|member| self.failure(member));
         if let Some(reason) = failure.filter(|_| !is_first) {
             return Verdict::Failed(reason);
         }
@@ -132,7 +157,9 @@ impl<'a> Rollout<'a> {
         // One good member proves the candidate, so later members do not soak again.
         let has_soaked = |member: &Member<'_>| {
             let ready_s = member.ready_s(self.observed);
-            !member.outdated(self.desired) && member.is_serving() && ready_s >= Some(self.soak_s())
+            !member.outdated(self.desired)
+                && member.is_serving()
+                && ready_s >= Some(soak_s(self.desired))
         };
         if self.contradiction.is_none() && self.changed().any(has_soaked) {
             return Verdict::Passed;
@@ -140,14 +167,11 @@ impl<'a> Rollout<'a> {
         stored.clone()
     }
 
-    fn soak_s(&self) -> u64 {
-        let min_ready_s = self.desired.update_strategy.min_ready_s;
-        self.desired.soak_s().unwrap_or(0).max(min_ready_s)
-    }
-
-    /// Returns how a changed member shows that the candidate does not work.
+    /// Returns how a member shows that the candidate does not work.
     pub fn failure(&self, member: &Member<'_>) -> Option<String> {
-        let pod = member.pod.filter(|_| !member.outdated(self.desired))?;
+        let pod = member
+            .pod
+            .filter(|pod| self.desired.is_change(&pod.revision))?;
         let name = &member.name;
         if member.misses_deadline(self.desired, self.observed) {
             let trouble = pod.trouble.as_deref().unwrap_or("it is not ready");
@@ -174,6 +198,12 @@ impl<'a> Rollout<'a> {
             && !self.desired.update_strategy.paused
             && !matches!(self.verdict, Some(Verdict::Failed(_)))
             && self.contradiction.is_none()
+    }
+
+    /// Whether broken members may get the revision of the spec without a canary. Without a quorum, a
+    /// canary could not get ready alone.
+    pub fn skips_canary(&self) -> bool {
+        self.may_spread() && !self.observed.has_quorum()
     }
 
     pub fn is_pending(&self) -> bool {
@@ -210,7 +240,7 @@ impl<'a> Rollout<'a> {
             // Report the limit, not the elapsed time: a changing text would cause a write at each
             // reconciliation.
             Verdict::Pending => self.changed().next().map(|canary| {
-                let (name, soak_s) = (&canary.name, self.soak_s());
+                let (name, soak_s) = (&canary.name, soak_s(self.desired));
                 let reason = format!("{name} must be ready for {soak_s} s before others change");
                 (BlockerKind::Soaking, reason)
             }),
@@ -229,6 +259,7 @@ impl<'a> Rollout<'a> {
             desired.can_build(revision) && member.is_none_or(|one| one.fits(desired, revision))
         };
         let stable = desired.stable().filter(fits);
+        let stable = stable.filter(|_| desired.revisions.stable_obstacle.is_none());
         let revision = match member.and_then(Member::revision).filter(fits) {
             Some(own) if member.is_some_and(|member| self.returns(member)) => stable.or(Some(own)),
             Some(own) => Some(own),
@@ -239,9 +270,15 @@ impl<'a> Rollout<'a> {
                 ready.filter_map(Member::revision).find(fits)
             }),
         };
-        // This operator cannot build the Pods of an earlier one, and the spec is the same.
-        let earlier = revision.filter(|revision| !desired.matches(revision));
-        earlier.unwrap_or(&desired.revision)
+
+        // A Pod that the API server rejects is like one that cannot start, so a corrected spec repairs it.
+        let is_admitted =
+            self.skips_canary() || member.map_or(self.may_spread(), |one| self.admits(one));
+        let is_repaired =
+            |revision: &Revision| is_admitted && desired.revisions.rejected.contains(revision);
+        revision
+            .filter(|revision| !is_repaired(revision))
+            .unwrap_or(&desired.revision)
     }
 
     /// Whether new members start with the revision of the spec.
@@ -266,7 +303,7 @@ impl<'a> Rollout<'a> {
         }
 
         // The return removes the evidence, so the status must have the failure of the candidate first.
-        let is_candidate = member.revision().is_some_and(|own| desired.matches(own));
+        let is_candidate = member.revision().is_some_and(|own| desired.is_change(own));
         member.misses_deadline(desired, observed) && (has_failed || !is_candidate)
     }
 
@@ -274,20 +311,25 @@ impl<'a> Rollout<'a> {
     /// the next one deletes the Pod. So each plan that sees the Pod missing sees the record, too.
     pub fn replace_pod(member: &Member<'_>, revision: &Revision, why: &str, plan: &mut Plan) {
         let Some(pod) = member.pod else { return };
-        match member.claim {
-            Some(claim) if member.revision() != Some(revision) => plan.step(Step::MarkRevision {
-                member: member.name.clone(),
-                uid: claim.uid.clone(),
-                revision: revision.clone(),
-                has_been_ready: false,
-            }),
-            _ => plan.step(Step::DeletePod {
+        plan.step(
+            Self::change(member, revision).unwrap_or_else(|| Step::DeletePod {
                 member: member.name.clone(),
                 uid: pod.uid.clone(),
                 force: false,
                 why: why.to_owned(),
             }),
-        }
+        );
+    }
+
+    /// The step that gives the member this revision, if it has another one.
+    pub fn change(member: &Member<'_>, revision: &Revision) -> Option<Step> {
+        let claim = member.claim?;
+        (member.revision()? != revision).then(|| Step::MarkRevision {
+            member: member.name.clone(),
+            uid: claim.uid.clone(),
+            revision: revision.clone(),
+            has_been_ready: false,
+        })
     }
 
     /// Records the revision of each Pod that stays. This also undoes the record for a restart that was

@@ -107,6 +107,10 @@ struct Confirmation<A> {
     planned: Plan,
 }
 
+fn is_forbidden(error: &ReconcileError) -> bool {
+    matches!(error, ReconcileError::Apply(error) if error.is_forbidden())
+}
+
 /// Whether the later steps of a plan may run although this one has failed.
 fn may_continue_after(step: &Step, error: &ReconcileError) -> bool {
     let is_independent = match step {
@@ -120,6 +124,8 @@ fn may_continue_after(step: &Step, error: &ReconcileError) -> bool {
             volume: Volume::Warm,
             ..
         } => true,
+        // Other members may have another revision.
+        Step::CreatePod { .. } => is_forbidden(error),
         // A later step may be what the cluster needs before it accepts the state.
         Step::SetNodeState { .. } => {
             matches!(error, ReconcileError::Admin(AdminError::Rejected(_)))
@@ -163,7 +169,7 @@ impl<C: Connect> Reconciler<C> {
         inputs: &Inputs<'_, C::Admin>,
         desired: &DesiredState,
         planned: &Plan,
-        cache: &ApplyCache,
+        cache: &mut ApplyCache,
     ) -> Result<(), ReconcileError> {
         let (context, cluster) = (inputs.context, inputs.context.cluster);
         let (mut failure, mut confirmation) = (None, None);
@@ -185,6 +191,13 @@ impl<C: Connect> Reconciler<C> {
                 }
             };
             let done = self.run_step(context, inputs.files, step, states).await;
+            if let Step::CreatePod { revision, .. } = step {
+                cache.rejected_revisions.remove(revision);
+                let is_rejected = done.as_ref().is_err_and(is_forbidden);
+                cache
+                    .rejected_revisions
+                    .extend(is_rejected.then(|| revision.clone()));
+            }
 
             match done {
                 Ok(()) => self.events.step(cluster, step).await,
@@ -247,13 +260,11 @@ impl<C: Connect> Reconciler<C> {
             update_strategy: desired.update_strategy.clone(),
             places: desired.places,
             preflight: desired.preflight.clone(),
-            revisions: revisions::read(
-                &context,
-                &observation.kubernetes,
-                observation.report.as_ref(),
-            ),
             ..resolve::desired(&context, inputs.files, &target)
         };
+        let report = observation.report.as_ref();
+        revisions::read(&context, &observation.kubernetes, report, &mut fresh);
+        fresh.revisions.rejected = desired.revisions.rejected.clone();
         scaling::damp(&cluster, &observation.observed, &mut fresh);
         Ok(Some(Confirmation {
             planned: plan(&fresh, &observation.observed),
@@ -327,7 +338,13 @@ impl<C: Connect> Reconciler<C> {
             return self.create_pod(context, files, new_pod, states).await;
         };
 
-        let context = context.of_spec(&cluster);
+        let mut earlier = context.of_spec(&cluster);
+        // The Pod of an earlier operator has the present spec. With its image in that spec, a new
+        // default image would look like a change by the user.
+        if states.0.matches(new_pod.2) {
+            earlier.cluster = context.cluster;
+        }
+        let context = earlier;
         let files = config::files(&context)?;
         // Its configuration was deleted with its last Pod, or an earlier operator has written another one.
         self.applier

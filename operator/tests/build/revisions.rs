@@ -48,7 +48,7 @@ fn reconcile(cluster: &ImCluster, pods: [&str; 3]) -> ImClusterStatus {
     let context = context(cluster);
     let target = resolve::target(cluster, &NodeImages::default(), &[], &[], None);
     let mut desired = resolve::desired(&context, &files(&context), &target);
-    desired.revisions = revisions::read(&context, &kubernetes, None);
+    revisions::read(&context, &kubernetes, None, &mut desired);
     let record = revisions::record(&context, (&desired, &observed), &kubernetes);
     ImClusterStatus {
         rollout: Some(record.rollout),

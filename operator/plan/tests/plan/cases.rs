@@ -7,6 +7,7 @@ mod mismatches;
 mod moves;
 mod placement;
 mod roles;
+mod rollouts;
 mod settings;
 mod volumes;
 
@@ -174,6 +175,7 @@ pub fn observed(nodes: u32) -> ObservedState {
         let host = Host {
             zone: String::new(),
             ready: true,
+            cordoned: false,
             out_of_service: false,
         };
         (HostName(format!("host-{index}")), host)

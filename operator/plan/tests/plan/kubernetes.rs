@@ -173,6 +173,7 @@ impl World {
         // The kubelet reports no trouble while it waits for a Secret.
         let lacks_secret = self.lacks_secret.contains(&pod.revision) && pod.restarts == 0;
         if pod.host.is_none() || (lacks_secret && !pod.running) {
+            pod.ready_since_s = None;
             return;
         }
         let now_s = self.now_s;
@@ -260,6 +261,7 @@ impl World {
                 // Three zones, by the last digit of the name.
                 zone: (name.0.bytes().last().unwrap_or(0) % 3).to_string(),
                 ready: host.up || silent_s < NOT_READY_AFTER_S,
+                cordoned: false,
                 out_of_service: false,
             };
             (name.clone(), seen)

@@ -190,7 +190,7 @@ fn revision_gets_a_canary_unless_all_members_have_run_it() {
 
 #[test]
 fn status_keeps_few_revisions_and_none_of_a_canary_that_runs_alone() {
-    let mut wanted = careful(3);
+    let mut wanted = desired(3);
     for name in ["a", "b", "c", "d", "e"] {
         run(&mut wanted, &[name; 3]);
     }
