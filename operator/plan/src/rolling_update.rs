@@ -69,7 +69,12 @@ pub fn replace_broken(
         let is_late = observed.now_s >= pod.created_s + desired.update_strategy.progress_deadline_s;
         let is_hopeless =
             !member.has_been_ready() || pod.keeps_crashing() || (is_late && pod.restarts == 0);
-        let is_admitted = (rollout.admits(member) && !has_canary)
+        // A member that may have lost its local volume with its host would fail a good candidate.
+        let has_lost_host = member
+            .host()
+            .is_some_and(|host| !observed.hosts.contains_key(host));
+        let is_curable = !member.lacks_host(observed) && !has_lost_host;
+        let is_admitted = (rollout.admits(member) && is_curable && !has_canary)
             || (rollout.skips_canary() && is_hopeless && member.fits(desired, &desired.revision));
         let repair = repair(desired, observed, rollout, (member, pod), is_admitted);
         if let Some((revision, why)) = repair.filter(|_| !plan.deletes(&member.name)) {
@@ -95,7 +100,7 @@ fn repair<'a>(
     let is_stuck = pod.trouble.is_some()
         || (!member.has_been_ready() && Some(&pod.revision) != desired.stable())
         || observed.now_s >= pod.created_s + STUCK_AFTER_S;
-    if is_admitted && is_stuck && member.outdated(desired) && !member.lacks_host(observed) {
+    if is_admitted && is_stuck && member.outdated(desired) {
         let why = "the Pod cannot start, and its definition has changed";
         return Some((&desired.revision, why));
     }
@@ -233,7 +238,10 @@ pub fn plan<'a>(
                 let reason = "second volumes may have data; add spec.storage.warm again";
                 (BlockerKind::DataMismatch, reason.to_owned())
             });
-        plan.blocker(kind, None, reason);
+        // The rollout reports its own failure.
+        if kind != BlockerKind::CanaryFailed {
+            plan.blocker(kind, None, reason);
+        }
     }
 }
 

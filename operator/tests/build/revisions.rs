@@ -18,7 +18,7 @@ fn with_memory(memory: &str, status: Option<ImClusterStatus>) -> ImCluster {
         status,
         ..cluster(|object| {
             object["spec"]["nodes"] = json!(3);
-            object["spec"]["resources"] = resources;
+            object["spec"]["resources"] = resources.clone();
         })
     }
 }
