@@ -191,7 +191,13 @@ fn create_missing_parts<'a>(
 
     // The data volume comes first. A second volume without one would count as a remainder of an older member.
     if claim.is_none() {
-        plan.step(create(Volume::Data, desired.volume.bytes, revision));
+        // The storage class is no part of a revision, and the spec may have corrected it.
+        let of_class = if rollout.may_spread() {
+            &desired.revision
+        } else {
+            revision
+        };
+        plan.step(create(Volume::Data, desired.volume.bytes, of_class));
     }
     // A member gets its second volume before the restart that mounts it. A quota then stops no member.
     if let Some(size) = desired.warm.filter(|_| warm.is_none()) {
@@ -274,7 +280,21 @@ pub fn add_members(
     // that it replaces.
     let free = free.filter(|name| !moves || !desired.candidates.contains(name));
     let rollout = Rollout::of(desired, observed, members);
-    for name in free.take(missing.saturating_sub(waiting).min(room)) {
+    let mut count = missing.saturating_sub(waiting).min(room);
+    // During a move, new members need the candidate. So the first one is the canary, and others wait for it.
+    if lost == 0
+        && rollout.is_pending()
+        && rollout.may_spread()
+        && members.all.iter().any(Member::is_superseded)
+    {
+        let blocker = rollout.canary_blocker().filter(|_| count > 0);
+        count = count.min(usize::from(blocker.is_none()));
+        if let Some((kind, reason)) = blocker {
+            plan.blocker(kind, None, reason);
+        }
+    }
+
+    for name in free.take(count) {
         plan.operation(kind, Some(&name), "starting a new member", None);
         create_missing_parts(desired, &rollout, (&name, None), Start::Join, plan);
     }

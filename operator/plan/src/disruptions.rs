@@ -113,8 +113,15 @@ pub fn evictable(desired: &DesiredState, observed: &ObservedState) -> Option<BTr
     let cluster = observed.cluster.as_ref().ok()?;
     let members = Members::of(desired, observed);
     let rule = Disruptions::of(desired, observed, cluster, &members);
-    let (mut group, available): (Vec<_>, Vec<_>) =
-        members.all.iter().partition(|one| one.is_unavailable());
+    // A restart waits for a move, so that it need not begin again. But moves can take hours, and the
+    // drain of a machine must not.
+    let only_receives = |one: &Member<'_>| {
+        one.ready() && !one.is_draining() && one.node.is_some_and(|node| node.is_receiving)
+    };
+    let (mut group, available): (Vec<_>, Vec<_>) = members
+        .all
+        .iter()
+        .partition(|one| one.is_unavailable() && !only_receives(one));
 
     // An unavailable member may still have the last good replica of a shard.
     let breaks_rule = |member: &&Member<'_>| rule.conflict(member, &group).is_some();

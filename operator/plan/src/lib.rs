@@ -126,7 +126,7 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
     moves::report(desired, &members, &mut plan);
     // No cluster exists yet, so there is no data to protect and no node to ask.
     if observed.existing_cluster_id.is_none() {
-        volumes::clear_unused(observed, &mut plan);
+        volumes::clear_unused(&members, observed, &mut plan);
         nodes::report_stuck_pods(&members, &mut plan);
         bootstrap::create_cluster(desired, observed, &members, &mut plan);
         rolling_update::replace_broken(desired, observed, (&members, &rollout), &mut plan);
@@ -204,6 +204,10 @@ fn plan_existing_cluster<'a>(
             canary::plan(desired, observed, cluster, (members, rollout), plan);
             nodes::remove_stale_nodes(members, cluster, plan);
 
+            // Otherwise the next claim would get the class of the stable revision again.
+            if rollout.may_spread() {
+                volumes::clear_unused(members, observed, plan);
+            }
             // Deletes Pods that still wait for a better place although their move has ended.
             moves::clear_unplaced(members, plan);
             leaving::plan(desired, observed, members, plan);

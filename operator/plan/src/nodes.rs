@@ -12,6 +12,9 @@ use crate::members::Members;
 use crate::observed::{ClusterObservation, Drain, NodeObservation, NodeState, ObservedState};
 use crate::steps::{Blocker, BlockerKind, OperationKind, Plan, Step};
 
+/// Maximum number of reasons for which a drain waits in one text.
+const DRAIN_BLOCKERS_MAX: usize = 3;
+
 /// Handles nodes whose member no longer exists, or has a new volume and so a new node. They are
 /// marked as lost when their volume is gone, and removed when they have no replicas.
 pub fn remove_stale_nodes(members: &Members<'_>, cluster: &ClusterObservation, plan: &mut Plan) {
@@ -73,7 +76,11 @@ pub fn progress(drain: Option<&Drain>) -> String {
     if drain.blockers.is_empty() {
         return state;
     }
-    format!("{state}: {}", drain.blockers.join("; "))
+    // The status repeats this for each member, and a node may have hundreds of shards.
+    let mut blockers: Vec<&str> = drain.blockers.iter().map(String::as_str).collect();
+    blockers.dedup();
+    blockers.truncate(DRAIN_BLOCKERS_MAX);
+    format!("{state}: {}", blockers.join("; "))
 }
 
 /// The client streams that a node still has, as the end of a sentence; empty for 0. The number has
@@ -136,6 +143,14 @@ pub fn report_unready(
             }
             (Some(pod), _) if pod.ready_since_s.is_none() => match &pod.trouble {
                 Some(trouble) => format!("its Pod cannot start: {trouble}"),
+                None if pod.started
+                    && pod.restarts == 0
+                    && member.has_been_ready()
+                    && observed.now_s
+                        >= pod.created_s + desired.update_strategy.progress_deadline_s =>
+                {
+                    "its node runs, but is not ready; check its log and its network".to_owned()
+                }
                 None => "its node is starting".to_owned(),
             },
             // Without an answer of the cluster, nothing is known about the node of a ready Pod.

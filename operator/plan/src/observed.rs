@@ -376,6 +376,8 @@ pub struct NodeObservation {
     pub shards: BTreeSet<u32>,
     /// All replicas have caught up with their leaders, except for entries in flight.
     pub caught_up: bool,
+    /// It lags only with replicas that are being copied to it. No quorum needs these yet.
+    pub is_receiving: bool,
     pub disk: Disk,
     /// The second disk, if there is one.
     pub warm_disk: Disk,

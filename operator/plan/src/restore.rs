@@ -78,7 +78,7 @@ pub fn run(
 ) {
     let step = "the bootstrap members read the backup";
     plan.operation(OperationKind::Restoring, None, step, None);
-    volumes::clear_unused(observed, plan);
+    volumes::clear_unused(members, observed, plan);
     let way_back = format!("To start cluster {old} on its volumes again, set spec.restore back");
     let earlier = plan.blockers.len();
     nodes::report_stuck_pods(members, plan);

@@ -67,8 +67,9 @@ pub fn replace_broken(
         };
         // Only a member that cannot run anyway loses nothing by an unproven revision.
         let is_late = observed.now_s >= pod.created_s + desired.update_strategy.progress_deadline_s;
-        let is_hopeless =
-            !member.has_been_ready() || pod.keeps_crashing() || (is_late && pod.restarts == 0);
+        let is_hopeless = has_never_worked(desired, member, pod)
+            || pod.keeps_crashing()
+            || (is_late && pod.restarts == 0);
         // A member that may have lost its local volume with its host would fail a good candidate.
         let has_lost_host = member
             .host()
@@ -88,6 +89,11 @@ pub fn replace_broken(
     replace_stopped(desired, (members, rollout), plan);
 }
 
+/// Whether nothing shows that the member can run the revision of its Pod.
+fn has_never_worked(desired: &DesiredState, member: &Member<'_>, pod: &Pod) -> bool {
+    !member.has_been_ready() && Some(&pod.revision) != desired.stable()
+}
+
 /// Returns the revision of the Pod that replaces a broken one, and the reason.
 fn repair<'a>(
     desired: &'a DesiredState,
@@ -98,7 +104,7 @@ fn repair<'a>(
 ) -> Option<(&'a Revision, &'static str)> {
     // A Pod that only starts again, such as after an eviction, keeps a revision that has worked.
     let is_stuck = pod.trouble.is_some()
-        || (!member.has_been_ready() && Some(&pod.revision) != desired.stable())
+        || has_never_worked(desired, member, pod)
         || observed.now_s >= pod.created_s + STUCK_AFTER_S;
     if is_admitted && is_stuck && member.outdated(desired) {
         let why = "the Pod cannot start, and its definition has changed";
@@ -202,10 +208,12 @@ pub fn plan<'a>(
         .filter(|one| restarts.is_due(one))
         .collect();
     // The smallest key comes first, and `false` is less than `true`. An unhealthy member must come
-    // early, because it blocks the restart of others. The leader of the meta group comes last.
+    // early, because it blocks the restart of others. Then come those of an abandoned candidate, whose
+    // exclusion from clients ends with the next canary. The leader of the meta group comes last.
     due.sort_by_key(|member| {
         let leads = member.node.map(|node| node.id) == cluster.meta_leader;
-        (!member.is_draining(), member.is_serving(), leads)
+        let is_stable = member.pod.map(|pod| &pod.revision) == desired.stable();
+        (!member.is_draining(), member.is_serving(), is_stable, leads)
     });
     let hold = restarts.hold(cluster, due.len());
     let mut next = due.clone();

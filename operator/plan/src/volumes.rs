@@ -9,7 +9,7 @@
 //! node pool.
 
 use crate::desired::{DesiredState, Size, Verdict};
-use crate::members::Members;
+use crate::members::{Member, Members};
 use crate::observed::{ClusterObservation, Disk, MemberName, ObservedState, Pod, Uid, Volume};
 use crate::steps::{BlockerKind, OperationKind, Plan, Step};
 
@@ -73,10 +73,14 @@ pub fn clear_unbound_warm(desired: &DesiredState, members: &Members<'_>, plan: &
 }
 
 /// Deletes superseded claims that have no volume yet, so that a corrected storage class lets a new
-/// cluster start.
-/// The planner calls this only before the cluster exists.
-pub fn clear_unused(observed: &ObservedState, plan: &mut Plan) {
+/// cluster or a new member start.
+pub fn clear_unused(members: &Members<'_>, observed: &ObservedState, plan: &mut Plan) {
     for (member, claim) in &observed.claims {
+        // In an existing cluster, the module `leaving` deletes the claims of all other members.
+        let is_new = |one: &Member<'_>| one.stays() && one.node.is_none() && !one.has_data();
+        if observed.existing_cluster_id.is_some() && !members.get(member).is_some_and(is_new) {
+            continue;
+        }
         let is_placed = observed
             .pods
             .get(member)

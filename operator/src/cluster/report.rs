@@ -54,8 +54,8 @@ struct ShardHealth {
     shards: ShardsStatus,
     /// Number of shards without a leader, including the meta group.
     leaderless: u32,
-    /// IDs of the nodes with a replica that is unreachable or lags.
-    behind: BTreeSet<u64>,
+    /// The nodes with a replica that is unreachable or lags, and whether all these are only being added.
+    behind: BTreeMap<u64, bool>,
 }
 
 fn shard_health(answers: &Answers) -> ShardHealth {
@@ -64,14 +64,20 @@ fn shard_health(answers: &Answers) -> ShardHealth {
         moving: answers.moves as u32,
         ..ShardsStatus::default()
     };
-    let mut behind = BTreeSet::new();
+    let mut behind = BTreeMap::new();
 
     for shard in &answers.shards {
         let lacking = lacking(shard);
         // Under-replicated: a replica is unreachable or lags, or the shard has too few.
         let short = !lacking.is_empty()
             || shard.replicas.len() < answers.cluster.replication_factor as usize;
-        behind.extend(lacking);
+        for node in lacking {
+            let is_placed = shard
+                .placed_replicas
+                .iter()
+                .any(|replica| replica.node_id == node);
+            *behind.entry(node).or_insert(true) &= shard.shard_id != 0 && !is_placed;
+        }
         // A leader counts only if a majority has recently answered it, and it commits its entries.
         let led = shard.available;
         leaderless += u32::from(!led);
@@ -117,7 +123,7 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
                     observe_node(
                         addresses,
                         node,
-                        (shards, !behind.contains(&node.node_id)),
+                        (shards, behind.get(&node.node_id).copied()),
                         drain,
                     )
                 })
@@ -303,10 +309,11 @@ fn lacking(shard: &proto::ShardStatus) -> Vec<u64> {
         .collect()
 }
 
+/// `lags_only_as_learner` is `None` if no replica of the node lags.
 fn observe_node(
     addresses: &MemberAddresses<'_>,
     node: &proto::NodeStatus,
-    (shards, caught_up): (BTreeSet<u32>, bool),
+    (shards, lags_only_as_learner): (BTreeSet<u32>, Option<bool>),
     drain: Option<&proto::DrainProgress>,
 ) -> NodeObservation {
     let state = twin!(node.state(), proto::NodeState => NodeState {
@@ -323,7 +330,8 @@ fn observe_node(
         has_failed_entry: node.apply_failed,
         replicas: node.replicas_placed,
         shards,
-        caught_up: node.up && caught_up,
+        caught_up: node.up && lags_only_as_learner.is_none(),
+        is_receiving: node.up && lags_only_as_learner == Some(true),
         disk: Disk {
             bytes: node.disk_bytes,
             free_bytes: node.disk_free_bytes,

@@ -153,6 +153,7 @@ fn node(index: u32) -> NodeObservation {
         has_failed_entry: false,
         replicas: 8,
         caught_up: true,
+        is_receiving: false,
         disk: Disk {
             bytes: 10 << 30,
             free_bytes: 9 << 30,

@@ -490,6 +490,7 @@ impl World {
             shards: shards.map(|(number, _)| number).collect(),
             is_left_out: false,
             has_failed_entry: false,
+            is_receiving: false,
         }
     }
 }

@@ -1,6 +1,8 @@
 //! The revision of a member whose Pod is missing or cannot start.
 
-use carillon_operator_plan::{EarlierRevision, Verdict, candidate, rolled_out};
+use carillon_operator_plan::{
+    Canary, CanaryClients, EarlierRevision, Verdict, candidate, evictable, rolled_out,
+};
 
 use super::*;
 
@@ -145,4 +147,138 @@ fn only_member_of_a_cluster_soaks_before_its_revision_is_stable() {
     assert_eq!(rolled_out(&wanted, &seen), [revision("old")]);
     wanted.update_strategy.soak_s = Some(1_000);
     assert_eq!(rolled_out(&wanted, &seen).last(), Some(&revision("new")));
+}
+
+#[test]
+fn broken_pod_is_replaced_after_a_revert_or_a_fix_also_with_unmarked_claims() {
+    for (spec, is_marked) in [("old", true), ("old", false), ("fix", true), ("fix", false)] {
+        let (mut wanted, mut seen) = before_rollout(3);
+        give(&mut seen, 1, "new", false);
+        strand(&mut seen, 1);
+        wanted.revisions.candidate = candidate(&wanted, &seen);
+        wanted.revision = revision(spec);
+        for claim in seen.claims.values_mut().filter(|_| !is_marked) {
+            (claim.revision, claim.has_been_ready) = (None, false);
+        }
+        assert_eq!(deleted(&plan(&wanted, &seen)), [&member(1)], "{spec}");
+    }
+}
+
+#[test]
+fn scale_out_after_a_failure_gets_the_stable_revision() {
+    let (mut wanted, mut seen) = before_rollout(3);
+    give(&mut seen, 1, "new", false);
+    strand(&mut seen, 1);
+    wanted.revisions.candidate = candidate(&wanted, &seen);
+    wanted.nodes = 5;
+    assert_eq!(created(&wanted, &before_rollout(3).1), ["old"; 2]);
+    seen.pods.clear();
+    seen.cluster = Err("it wakes".to_owned());
+    assert_eq!(created(&wanted, &seen), ["old"; 5]);
+}
+
+#[test]
+fn scale_out_beside_a_move_gives_a_pending_candidate_to_one_member() {
+    let (mut wanted, mut seen) = before_rollout(3);
+    seen.claims
+        .values_mut()
+        .for_each(|one| one.is_superseded = true);
+    wanted.nodes = 6;
+    let all = created(&wanted, &seen);
+    assert_eq!(all, ["new"]);
+}
+
+#[test]
+fn corrected_class_replaces_the_unbound_claim_of_a_scale_out() {
+    let mut seen = observed(4);
+    strand(&mut seen, 3);
+    seen.cluster.as_mut().expect("reachable").nodes.pop();
+    let claim = seen.claims.get_mut(&member(3)).expect("a claim");
+    (
+        claim.node,
+        claim.capacity_bytes,
+        claim.host,
+        claim.is_superseded,
+    ) = (None, None, None, true);
+    let claim_uid = claim.uid.clone();
+    let planned = plan(&desired(4), &seen);
+    let delete = Step::DeleteVolume {
+        member: member(3),
+        volume: Volume::Data,
+        uid: claim_uid,
+    };
+    assert!(planned.steps.contains(&delete), "{planned:?}");
+}
+
+#[test]
+fn corrected_spec_goes_first_to_the_failed_canary() {
+    let (mut wanted, mut seen) = before_rollout(3);
+    wanted.update_strategy.soak_s = Some(6_000);
+    let clients = CanaryClients {
+        percent: 5,
+        ..Default::default()
+    };
+    wanted.update_strategy.canary_clients = Some(clients);
+    give(&mut seen, 1, "new", true);
+    of(&mut seen, 1).requests_failed = 5_000;
+    assert!(has_failed(&wanted, &seen));
+    wanted.revisions.candidate = candidate(&wanted, &seen);
+    wanted.revision = revision("fix");
+    let cluster = seen.cluster.as_mut().expect("reachable");
+    cluster.meta_leader = Some(NodeId(3));
+    cluster.canary = Some(Canary {
+        node: NodeId(2),
+        clients: Default::default(),
+        is_managed: true,
+    });
+    assert_eq!(
+        plan(&wanted, &seen).steps,
+        [set_state(1, NodeState::Draining)]
+    );
+}
+
+#[test]
+fn slow_wake_gives_the_candidate_to_one_member() {
+    let counts = [true, false].map(|was_marked| {
+        let (wanted, mut seen) = before_rollout(3);
+        seen.cluster = Err("it wakes".to_owned());
+        let mut asleep = seen.clone();
+        asleep.pods.clear();
+        for claim in asleep.claims.values_mut().filter(|_| !was_marked) {
+            (claim.revision, claim.has_been_ready) = (None, false);
+        }
+        assert_eq!(created(&wanted, &asleep), ["old"; 3]);
+        seen.claims = asleep.claims;
+        for pod in seen.pods.values_mut() {
+            (pod.started, pod.ready_since_s, pod.created_s) = (false, None, NOW_S - 61);
+        }
+        deleted(&plan(&wanted, &seen)).len()
+    });
+    assert!(counts.iter().all(|count| *count <= 1), "{counts:?}");
+}
+
+#[test]
+fn eviction_beside_a_drain_stops_both() {
+    let (wanted, mut seen) = before_rollout(3);
+    (of(&mut seen, 1).state, of(&mut seen, 1).drain) = (NodeState::Draining, drained(true, 100));
+    let group = |seen: &_| evictable(&wanted, seen);
+    assert_eq!(group(&seen), Some([member(1)].into()));
+    pod_of(&mut seen, 2).terminating = true;
+    assert!(deleted(&plan(&wanted, &seen)).is_empty());
+    seen.pods.remove(&member(2));
+    assert!(deleted(&plan(&wanted, &seen)).is_empty());
+    assert_eq!(group(&seen), Some([].into()));
+}
+
+#[test]
+fn moves_of_replicas_block_no_eviction() {
+    let mut seen = observed(3);
+    for index in [0, 1] {
+        of(&mut seen, index).caught_up = false;
+    }
+    assert_eq!(evictable(&desired(3), &seen), Some([].into()));
+    for index in [0, 1] {
+        of(&mut seen, index).is_receiving = true;
+    }
+    assert_eq!(evictable(&desired(3), &seen), None);
 }
