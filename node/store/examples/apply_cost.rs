@@ -44,6 +44,7 @@ use carillon_core::read;
 use carillon_core::records::ConversationKind;
 use carillon_core::reply::{MessageSent, Reply};
 use carillon_core::timeline::delivery::DeliveryInfo;
+use carillon_core::version::ClusterVersion;
 use carillon_store::{ShardStore, Store, StoreOptions};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -133,6 +134,7 @@ impl Bench {
     fn apply(&mut self, commands: &Commands, step: Step) -> Vec<Reply> {
         self.entry += 1;
         let batch_context = BatchContext {
+            cluster_version: ClusterVersion::MAX,
             inbox_ttl_s: INBOX_TTL_S,
             ..BatchContext::default()
         };

@@ -28,6 +28,7 @@ use carillon_core::memory::MemoryView;
 use carillon_core::records::{ConversationKind, ShardClock};
 use carillon_core::reply::Reply;
 use carillon_core::timeline::delivery::DeliveryInfo;
+use carillon_core::version::ClusterVersion;
 use carillon_core::{View as _, read};
 use carillon_store::{ShardStore, Store, StoreOptions};
 use parking_lot::Mutex;
@@ -72,6 +73,7 @@ impl Team {
         let mut context = ApplyContext::new(ShardId(1), SlotRange::ALL, at, &mut self.clock)
             .without_deliveries()
             .with_batch_context(BatchContext {
+                cluster_version: ClusterVersion::MAX,
                 inbox_ttl_s: INBOX_TTL_S,
                 ..BatchContext::default()
             });

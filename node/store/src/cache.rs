@@ -113,6 +113,13 @@ impl RecordCache {
         }
     }
 
+    /// Like [`Self::put`], but only for a key that is cached or leased. This is no use of the record.
+    pub(crate) fn update(&mut self, hash: u64, key: &[u8], value: Option<&[u8]>) {
+        if let Some(at) = self.position(hash, key) {
+            self.replace(at, value);
+        }
+    }
+
     /// Returns a lease for a key, unless the key is cached or leased.
     pub(crate) fn lease(&mut self, hash: u64, key: &[u8]) -> Option<Lease> {
         let lease = self

@@ -443,11 +443,14 @@ impl Shared {
         } else if !pending.record.is_empty() {
             // The cache gets the changes now, because they no longer hide it once they are written.
             // An append has only the end of its value. That suffices, because the cache keeps only
-            // the last byte of such a key.
+            // the last byte of such a key. Only cluster version 1 reads that byte, so it enters the
+            // cache by a read, and not by a write.
             let cache = pending.cache.get_mut();
             for change in pending.overlay.changes() {
-                if keys::is_cached(change.key) || keys::is_appended(change.key) {
+                if keys::is_cached(change.key) {
                     cache.put(change.hash, change.key, change.value);
+                } else if keys::is_appended(change.key) {
+                    cache.update(change.hash, change.key, change.value);
                 }
             }
             let next = std::mem::take(&mut pending.spare);

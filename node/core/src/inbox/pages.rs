@@ -4,11 +4,12 @@
 //! deletes few keys. It grows by [`crate::View::append`], and has no expired entries.
 //!
 //! Each entry is an encoded [`InboxEntry`] and a big-endian u16: 10 bits for its length, and 6 for its
-//! place in the page. So [`InboxHead`] and the last byte of the open page give the end of the inbox.
+//! place in the page. For example, position 66 is place 1 of page 1. With 20 bytes, its trailer is
+//! 20 × 64 + 1.
 //!
-//! For example, position 66 is place 1 of page 1. With 20 bytes, its trailer is 20 × 64 + 1. The
-//! *open* page is the last one. Most appends do not write the head, whose `last` therefore only
-//! names that page.
+//! [`InboxHead`] has the end of the inbox, so a delivery reads no page: the appends of a page lie in
+//! many files. In cluster version 1, most appends do not write the head. Its `last` then only names
+//! the *open* page, which is the last one, and the last byte of that page gives the end.
 //!
 //! Entries expire from the start of the inbox. The expiry deletes whole pages, and rewrites the
 //! first remaining one without its start. So the first entry of a page may have any place.
@@ -57,8 +58,8 @@ pub fn encode(page: &mut BytesMut, at: InboxSeq, entry: &impl Record) {
 pub(crate) fn head(view: &impl ReadView, keys: &UserKeys<'_>) -> InboxHead {
     let stored = || keys.inbox_head().get(view).unwrap_or_default();
     let mut head = stored();
-    // Otherwise the inbox is empty and has no page, so the stored `last` is exact.
-    if head.last > head.expired_through {
+    // An empty inbox has no page, so its stored `last` is exact, too.
+    if !head.is_last_exact && head.last > head.expired_through {
         let page = page_of(head.last);
         match view.last_byte(&keys.inbox().key(page)) {
             Some(byte) => head.last = position(page, byte),

@@ -386,13 +386,11 @@ impl Decode for SeqBlock {
     }
 }
 
-/// What each delivery must know of a user. Most deliveries do not write it.
-/// The inbox is stored in *pages* of consecutive entries, so a reader finds the true last entry in
-/// one page.
+/// What each delivery must know of a user.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct InboxHead {
-    /// The last entry when this record was written. All later entries are in the same page. It equals
-    /// `expired_through` exactly if the inbox is empty.
+    /// The last entry when this record was written. It equals `expired_through` exactly if the inbox
+    /// is empty.
     pub last: InboxSeq,
     /// Entries through this one are deleted.
     pub expired_through: InboxSeq,
@@ -402,6 +400,9 @@ pub struct InboxHead {
     pub expires_at: Option<TimestampMs>,
     /// The user has [`crate::records::PushDevices`]. This saves the deliveries to other users a look-up.
     pub has_push_targets: bool,
+    /// No entry follows `last`: from cluster version 2 on, each entry writes this record. Otherwise
+    /// later entries may be in the same *page*, the value that stores consecutive entries.
+    pub is_last_exact: bool,
 }
 
 /// The cursor of a device: its position in the user's inbox.

@@ -165,8 +165,8 @@ fn deliveries_scan_nothing_and_their_expiry_works_on_whole_pages() {
         assert_eq!(cost.scans, 0);
         writes += cost.writes as u64;
     }
-    // The entry, the row and the mention. The head and the timers are rarely written.
-    assert!(writes <= 3 * ENTRIES + ENTRIES / 32, "{writes} writes");
+    // The entry, the head, the row and the mention. The timers are rarely written.
+    assert!(writes <= 4 * ENTRIES + ENTRIES / 32, "{writes} writes");
     chat.now.0 += HOUR_MS;
     for (at, timer) in all_due_timers(&chat.view, chat.now, 100).timers {
         let (_, cost) = chat.apply_counted(RunTimer { at, timer });

@@ -334,13 +334,16 @@ fn add_inbox_records(forms: &mut Forms) {
         expires_at: TimestampMs(0),
     });
     forms.add(&draft());
-    forms.add(&InboxHead {
-        last: InboxSeq(300),
-        expired_through: InboxSeq(64),
-        timed_through: InboxSeq(256),
-        expires_at: Some(TimestampMs(400)),
-        has_push_targets: true,
-    });
+    for is_last_exact in [false, true] {
+        forms.add(&InboxHead {
+            last: InboxSeq(300),
+            expired_through: InboxSeq(64),
+            timed_through: InboxSeq(256),
+            expires_at: Some(TimestampMs(400)),
+            has_push_targets: true,
+            is_last_exact,
+        });
+    }
     forms.add(&CursorRecord {
         inbox_seq: InboxSeq(300),
     });

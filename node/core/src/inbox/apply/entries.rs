@@ -7,8 +7,8 @@
 //! each [`EXPIRED_TOGETHER`] entries, and one for the rest if no other timer is pending.
 //! `cx.scratch` is a buffer that all commands reuse.
 //!
-//! The stored head's `last` may lag within its page. Always read a head with [`pages::head`], which
-//! takes the end from that page.
+//! A head from cluster version 1 may lag within its page. Always read a head with [`pages::head`],
+//! which then takes the end from that page.
 //!
 //! Invariant: `inbox_seq` has no gaps.
 
@@ -19,6 +19,7 @@ use crate::ids::InboxSeq;
 use crate::inbox::pages::{self, InboxReader, PAGE_ENTRIES, page_of};
 use crate::keys::UserKeys;
 use crate::records::{CursorRecord, InboxEntry, InboxHead, Record};
+use crate::version::ClusterVersion;
 use crate::view::View;
 
 /// The maximum number of entries that one command expires.
@@ -76,7 +77,7 @@ pub(crate) fn append_encoded(
     }
 
     // `expires_at` is when even the newest entry may go. It keeps its value while that is late
-    // enough, and otherwise jumps ahead, so that the head stays unchanged for many entries.
+    // enough, and otherwise jumps ahead, so that many entries share a timer.
     let due = cx.batch.expires(cx.at);
     head.expires_at = due.map(|due| {
         let latest = due.later(TTL_PART_MIN_MS.max((due.0 - cx.at.0) / TTL_PARTS));
@@ -92,8 +93,9 @@ pub(crate) fn append_encoded(
     }
     ensure_timer(view, cx, keys, head);
 
-    // Within a page, readers find the end in the page itself. So most entries do not write the head.
-    if opens_page || *head != before {
+    // In version 1, readers find the end in the page itself, so most entries do not write the head.
+    head.is_last_exact = cx.cluster_version() >= ClusterVersion::V2;
+    if head.is_last_exact || opens_page || *head != before {
         cx.save(view, &keys.inbox_head(), head);
     }
 }
