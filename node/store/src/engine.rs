@@ -43,6 +43,7 @@ use crate::metrics::{StoreMetrics, count_if_slow};
 use crate::options::{
     Failpoint, FatalHook, StoreOptions, WRITE_STALL_LEVEL0_FILES, WRITE_STALL_MEMTABLES,
 };
+use crate::owner_filter::OwnerRange;
 
 /// Interval at which a running flush is requested again, because RocksDB may have dropped the
 /// request.
@@ -294,6 +295,18 @@ impl Engine {
         options.set_iterate_lower_bound(from);
         options.set_iterate_upper_bound(to);
         options.fill_cache(fill_cache);
+        self.db.raw_iterator_opt(options)
+    }
+
+    /// Like [`Engine::iterate`], but skips the files without this owner, and fills the cache. Move
+    /// it only forward: a seek of the end would ask the filters for the next owner.
+    pub(crate) fn iterate_owner(
+        &self,
+        range: OwnerRange<'_>,
+        snapshot: Option<&PinnedSnapshot>,
+    ) -> DBRawIterator<'_> {
+        let mut options = read_options(ReadTier::All, snapshot);
+        range.limit(&mut options);
         self.db.raw_iterator_opt(options)
     }
 

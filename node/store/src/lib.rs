@@ -54,6 +54,7 @@ mod metrics;
 mod open_shards;
 mod options;
 mod overlay;
+mod owner_filter;
 mod prefetch;
 mod reader;
 mod record;

@@ -22,6 +22,7 @@ use rocksdb::{
 };
 
 use crate::error::StoreError;
+use crate::owner_filter;
 
 /// Background threads of the engine: one for flushes, one for compactions.
 const BACKGROUND_JOBS: i32 = 2;
@@ -35,7 +36,7 @@ const MEMTABLES_MAX: i32 = 3 * MEMTABLES_PER_FLUSH;
 /// whole write into one memtable, so larger writes would exceed the space that a node reserves for
 /// flushes.
 const PENDING_PARTS: usize = 8;
-/// Size of a memtable's bloom filter over whole keys, as a fraction of the memtable. Without the
+/// Size of a memtable's bloom filter over keys and owners, as a fraction of the memtable. Without the
 /// filter, a read of an absent key searches all memtables. Every send has such a read: the check
 /// for a duplicate.
 const MEMTABLE_BLOOM_RATIO: f64 = 0.05;
@@ -53,10 +54,13 @@ const LEVEL_BASE_BYTES_MIN: u64 = 256 * 1024 * 1024;
 const LEVEL_RATIO: f64 = 4.0;
 /// Number of levels. They keep that ratio up to a last level of 4 TiB.
 const LEVELS: i32 = 9;
-/// Bits per key of the whole-key bloom filter: about 1 % false positives.
+/// Bits per key or owner in the bloom filter: about 1 % false positives.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
-/// Uncompressed size of a block.
-const BLOCK_BYTES: usize = 8 * 1024;
+/// Uncompressed size of a block. A lookup that misses the caches decompresses a whole one.
+const BLOCK_BYTES: usize = 4 * 1024;
+/// Size of a partition of a file's index or filter. The list of all partitions stays in memory, so
+/// smaller ones would fill the block cache of a large store.
+const PARTITION_BYTES: usize = 8 * 1024;
 /// Size of one table file.
 const TABLE_BYTES: u64 = 64 * 1024 * 1024;
 /// Numbers of table files in level 0 that start a compaction, slow writers down, and stop writers.
@@ -176,7 +180,8 @@ impl StoreOptions {
     /// # Errors
     /// If a path contains a zero byte, or RocksDB does not know an option.
     pub(crate) fn database(&self) -> Result<Options, rocksdb::Error> {
-        let mut options = Options::default();
+        let mut options =
+            Options::default().get_options_from_string(owner_filter::TOTAL_ORDER_BY_DEFAULT)?;
         if let Some(warm) = &self.warm {
             options.set_db_paths(&[
                 DBPath::new(&self.path, warm.hot_bytes)?,
@@ -215,6 +220,7 @@ impl StoreOptions {
         let hinted = Options::default().get_options_from_string(INSERT_HINTS)?;
         let cache = Cache::new_lru_cache(self.block_cache_bytes);
         let mut options = with_tables(hinted, Some(&cache));
+        owner_filter::add_to(&mut options);
         options.set_merge_operator_associative("carillon.append", concatenate);
         // Subtract a random part, so that the replicas of a shard do not flush at the same time.
         // `RandomState` only supplies the random number.
@@ -252,7 +258,9 @@ impl StoreOptions {
 
     /// Options of the table files of a snapshot.
     pub(crate) fn snapshot_file() -> Options {
-        with_tables(Options::default(), None)
+        let mut options = with_tables(Options::default(), None);
+        owner_filter::add_to(&mut options);
+        options
     }
 }
 
@@ -292,7 +300,7 @@ fn with_tables(mut options: Options, cache: Option<&Cache>) -> Options {
     // read the filter from disk.
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
-    table.set_metadata_block_size(BLOCK_BYTES);
+    table.set_metadata_block_size(PARTITION_BYTES);
     table.set_pin_top_level_index_and_filter(true);
     // Fixed, so that an update of RocksDB does not change the files that nodes exchange.
     table.set_format_version(5);

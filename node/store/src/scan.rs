@@ -17,6 +17,7 @@ use rocksdb::DBRawIterator;
 
 use crate::engine::{Engine, PinnedSnapshot};
 use crate::metrics::count_if_slow;
+use crate::owner_filter::{OwnerRange, SLOT_AND_KIND_BYTES};
 
 /// Maximum number of keys over which an iterator steps to the next range, before it seeks. A seek
 /// searches each memtable and each file of level 0, and a step only moves one of them.
@@ -25,8 +26,6 @@ const STEPS_BEFORE_SEEK: usize = 12;
 const SCANNED_KEYS_MIN: usize = 12;
 /// Number of other keys that this scan may pass for each key that it has answered.
 const STEPS_PER_KEY: usize = 3;
-/// The length of the slot and the kind, with which each key begins.
-const SLOT_AND_KIND_BYTES: usize = 3;
 
 /// The keys to visit: those in `[from, to)`.
 #[derive(Clone, Copy)]
@@ -53,8 +52,11 @@ fn with_iterator(
         return ControlFlow::Continue(());
     }
     may_block(|| {
-        // `true`: the blocks that the scan reads enter the block cache.
-        let mut iterator = engine.iterate(range.from, range.to, snapshot, true);
+        let mut iterator = match OwnerRange::new(range.from, range.to) {
+            Some(owner) if !range.reverse => engine.iterate_owner(owner, snapshot),
+            // `true`: the blocks that the scan reads enter the block cache.
+            _ => engine.iterate(range.from, range.to, snapshot, true),
+        };
         let started = Instant::now();
         if range.reverse {
             iterator.seek_to_last();

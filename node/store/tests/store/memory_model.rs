@@ -1,12 +1,13 @@
 //! Compares batches, cache and readers with a sorted map.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use carillon_core::ids::ShardId;
 use carillon_core::{ReadView, View, keys};
 use carillon_store::{Store, StoreError, StoreOptions};
 use proptest::collection::vec;
 use proptest::prelude::*;
+use proptest::sample::select;
 
 use crate::states::{self, KINDS, State, clock, contents, key, slots};
 
@@ -39,6 +40,16 @@ fn a_page_key() -> impl Strategy<Value = Vec<u8>> {
     (10..12_u16, 0..3_u64).prop_map(|(slot, id)| key(slot, keys::INBOX, id))
 }
 
+/// A key or a bound as the core builds them: an owner's id, a zero, and the rest. One id begins with
+/// another. The one is the end of an owner's range, and the two is beyond that.
+fn an_owned_key(slots: Range<u16>) -> impl Strategy<Value = Vec<u8>> {
+    let owners = select(vec![&b"a"[..], b"a\x01", b"ab", b"b"]);
+    let ends = select(vec![&[][..], &[0], &[0, 0], &[0, 7], &[1], &[1, 0], &[2]]);
+    (slots, owners, ends).prop_map(|(slot, owner, end)| {
+        [&slot.to_be_bytes(), &[keys::MESSAGE][..], owner, end].concat()
+    })
+}
+
 fn a_step() -> impl Strategy<Value = Step> {
     prop_oneof![
         4 => (a_key(), vec(any::<u8>(), 0..120)).prop_map(|(k, v)| Step::Put(k, v)),
@@ -51,6 +62,11 @@ fn a_step() -> impl Strategy<Value = Step> {
             .prop_map(|(from, to, reverse, limit)| Step::Scan(from, to, reverse, limit)),
         2 => (a_page_key(), vec(any::<u8>(), 1..40)).prop_map(|(k, v)| Step::Append(k, v)),
         2 => a_page_key().prop_map(Step::LastByte),
+        // The store skips files for the scans within one owner, and must not for the others.
+        2 => an_owned_key(10..12).prop_map(|key| Step::Put(key, vec![1])),
+        1 => an_owned_key(10..12).prop_map(Step::Delete),
+        6 => (an_owned_key(10..11), an_owned_key(10..11), any::<bool>())
+            .prop_map(|(from, to, reverse)| Step::Scan(from, to, reverse, 20)),
     ]
 }
 

@@ -69,6 +69,48 @@ fn absent_keys_need_no_large_reads() {
     assert!(per_read <= BYTES_PER_READ_MAX, "{per_read} bytes a read");
 }
 
+/// Each send scans the members of its conversation, and most files have none of them.
+#[test]
+fn scan_of_one_owner_reads_no_file_without_that_owner() {
+    const FILES: u64 = 12;
+    const OWNERS: u64 = 24_000;
+    let dir = tempfile::tempdir().unwrap();
+    let options = StoreOptions {
+        memtable_bytes: 64 * 1024 * 1024,
+        ..states::options(dir.path())
+    };
+    let store = Store::open(&options).unwrap();
+    let mut shard = store.shard(SHARD, slots(10, 10)).unwrap();
+    let of_owner = |owner: u64, end: &[u8]| {
+        let id = format!("{owner:05}");
+        [&[0, 10, keys::MESSAGE], id.as_bytes(), end].concat()
+    };
+    // The files overlap, and random values keep each block at its full size on disk.
+    let (mut random, mut value) = (SmallRng::seed_from_u64(7), [0; 1_000]);
+    for file in 0..FILES {
+        let mut batch = shard.begin();
+        for owner in (file..OWNERS).step_by(FILES as usize) {
+            random.fill(&mut value[..]);
+            batch.put(&of_owner(owner, b"\0member"), &value);
+        }
+        batch.commit(&file.to_be_bytes(), clock(file)).unwrap();
+        store.flush().unwrap();
+    }
+
+    let (reader, before) = (shard.reader(), bytes_read());
+    for _ in 0..READS {
+        let (owner, mut found) = (random.random_range(0..OWNERS), 0);
+        let (from, to) = (of_owner(owner, &[0]), of_owner(owner, &[1]));
+        reader.scan(&from, &to, false, &mut |_, _| {
+            found += 1;
+            ControlFlow::Continue(())
+        });
+        assert_eq!(found, 1);
+    }
+    let per_scan = (bytes_read() - before) / READS;
+    assert!(per_scan <= 3 * 4_096, "{per_scan} bytes a scan");
+}
+
 #[test]
 fn scan_of_several_ranges_has_only_their_keys() {
     let dir = tempfile::tempdir().unwrap();
