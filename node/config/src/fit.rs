@@ -3,10 +3,12 @@
 //! state would fill it, and a node that cannot flush ends. With less memory, the kernel would kill
 //! all nodes at about the same time, because their caches fill at the same rate.
 //!
-//! The node calls `fit` at its start, then `fit_default_streams` with the machine's memory, and
-//! then `fit_memory` if its cgroup has a limit. `fit` and `fit_memory` only lower values, also
-//! those that the operator has set. The *reserve* is the disk space that a node keeps free by
-//! rejecting new data.
+//! With more memory, the caches that are not configured grow.
+//!
+//! The node calls `fit` at its start, then `fit_default_streams` with the machine's memory, then
+//! `fit_default_caches`, and last `fit_memory` if its cgroup has a limit. `fit` and `fit_memory`
+//! only lower values, also those that the operator has set. The *reserve* is the disk space that a
+//! node keeps free by rejecting new data.
 //!
 //! Invariant: on any disk, the writes that continue while commands are rejected fit into the
 //! [reserve](crate::reserve).
@@ -14,6 +16,7 @@
 use carillon_proto::capacity::{DEFAULT_STREAMS_MAX, streams_in};
 
 use crate::search::MEMORY_BYTES_MIN as SEARCH_BYTES_MIN;
+use crate::storage::{BLOCK_CACHE_BYTES, SHARD_CACHE_BYTES};
 use crate::{ClientConfig, Config, LogConfig, StoreConfig};
 
 // The divisors for the disk leave the default sizes of the log and the memtable unchanged from
@@ -39,6 +42,31 @@ const LARGE_CACHE_PARTS: u64 = 8;
 /// The same for the memtable, the buffer of the search index and the cache of the cold tier.
 const SMALL_CACHE_PARTS: u64 = 32;
 
+/// The default sizes of the caches are for this much memory.
+const DEFAULT_MEMORY_BYTES: u64 = 2 << 30;
+/// The block cache grows by the memory beyond that, divided by this.
+const BLOCK_CACHE_GROWTH_PARTS: u64 = 8;
+/// The same for the shards' caches. They get more, because a record takes less memory there than its
+/// block does. With the recipients, both take 3/8 of the further memory, and streams up to half.
+const SHARD_CACHE_GROWTH_PARTS: u64 = 5;
+
+fn usize_of(number: u64) -> usize {
+    usize::try_from(number).unwrap_or(usize::MAX)
+}
+
+/// The bytes by which a cache grows with this much memory.
+fn growth(memory_bytes: u64, parts: u64) -> usize {
+    usize_of(memory_bytes.saturating_sub(DEFAULT_MEMORY_BYTES) / parts)
+}
+
+/// Sets the sizes of the caches that are not configured, for this much memory.
+pub fn fit_default_caches(store: &mut StoreConfig, memory_bytes: u64) {
+    let block_bytes = BLOCK_CACHE_BYTES + growth(memory_bytes, BLOCK_CACHE_GROWTH_PARTS);
+    let shard_bytes = SHARD_CACHE_BYTES + growth(memory_bytes, SHARD_CACHE_GROWTH_PARTS);
+    store.block_cache_bytes.get_or_insert(block_bytes);
+    store.shard_cache_bytes.get_or_insert(shard_bytes);
+}
+
 /// Sets the limits of connections and streams that are not configured to what fits into this much
 /// memory.
 pub fn fit_default_streams(clients: &mut ClientConfig, memory_bytes: u64) {
@@ -49,22 +77,18 @@ pub fn fit_default_streams(clients: &mut ClientConfig, memory_bytes: u64) {
 
 /// Reduces caches, buffers and the number of streams, so that they fit into this much memory.
 pub fn fit_memory(config: &mut Config, memory_bytes: u64) {
-    let usize_of = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
     let part = |parts: u64| usize_of((memory_bytes / parts).max(BYTES_MIN));
     let (large, small) = (part(LARGE_CACHE_PARTS), part(SMALL_CACHE_PARTS));
     let (log, store, clients) = (&mut config.log, &mut config.store, &mut config.clients);
-    let sizes = [
-        (&mut log.memory_bytes_max, large),
-        (&mut store.block_cache_bytes, large),
-        (&mut store.memtable_bytes, small),
-        (&mut store.shard_cache_bytes, large),
-    ];
-    for (size, max) in sizes {
-        *size = max.min(*size);
-    }
+    log.memory_bytes_max = log.memory_bytes_max.min(large);
+    store.memtable_bytes = store.memtable_bytes.min(small);
+    store.block_cache_bytes = Some(store.block_cache_bytes().min(large));
+    // The default of the shards' caches grows faster than that part.
+    let shard_bytes_max = large + growth(memory_bytes, SHARD_CACHE_GROWTH_PARTS);
+    store.shard_cache_bytes = Some(store.shard_cache_bytes().min(shard_bytes_max));
 
-    // `streams_in` gives the program and its streams half of the memory. The sizes that this
-    // function fits add up to at most 15/32 of it.
+    // `streams_in` gives the program and its streams half of the memory. The default sizes that
+    // this function fits add up to at most 15/32 of it.
     let streams = streams_in(memory_bytes) as usize;
     clients.connections_max = Some(clients.connections_max().min(streams));
     clients.sessions_max = Some(clients.sessions_max().min(streams));
@@ -78,6 +102,7 @@ pub fn fit_memory(config: &mut Config, memory_bytes: u64) {
     tracing::info!(
         memory_bytes,
         store.block_cache_bytes,
+        store.shard_cache_bytes,
         store.memtable_bytes,
         log.memory_bytes_max,
         "fitted caches and streams to the memory limit"
@@ -92,8 +117,7 @@ pub fn fit(log: &mut LogConfig, store: &mut StoreConfig, disk_bytes: u64) {
     log.flush_after_bytes = log.flush_after_bytes.min(most(FLUSH_PARTS));
     log.retained_bytes_max = log.retained_bytes_max.min(most(KEPT_PARTS));
     store.hot_bytes = store.hot_bytes.min(disk_bytes / HOT_PARTS);
-    let memtable_bytes = usize::try_from(most(MEMTABLE_PARTS)).unwrap_or(usize::MAX);
-    store.memtable_bytes = store.memtable_bytes.min(memtable_bytes);
+    store.memtable_bytes = store.memtable_bytes.min(usize_of(most(MEMTABLE_PARTS)));
 
     if before != (log.segment_bytes, store.memtable_bytes) {
         tracing::info!(

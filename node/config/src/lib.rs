@@ -144,6 +144,9 @@ pub struct Config {
     /// Threads that run the node's tasks; 0 is one for each core. Default: 0.
     #[serde(default)]
     pub worker_threads: usize,
+    /// The memory that the node may plan with, in bytes. Caches that are not configured grow with
+    /// it. Default: the memory limit, if there is one.
+    pub memory_budget_bytes: Option<u64>,
     /// Replication.
     #[serde(default)]
     pub raft: RaftConfig,
@@ -668,6 +671,17 @@ impl Config {
     /// Call it before [`Self::fit_memory`], after which both limits look configured.
     pub fn fit_default_streams(&mut self, memory_bytes: u64) {
         fit::fit_default_streams(&mut self.clients, memory_bytes);
+    }
+
+    /// Lets the caches that are not configured grow with `memory_budget_bytes`, or without it with
+    /// the memory limit. They never plan with more than the limit or the machine has.
+    /// Call it before [`Self::fit_memory`], after which they look configured.
+    pub fn fit_default_caches(&mut self, limit_bytes: Option<u64>, machine_bytes: Option<u64>) {
+        // Other programs may need the machine's memory, so that alone lets no cache grow.
+        if let Some(budget_bytes) = self.memory_budget_bytes.or(limit_bytes) {
+            let bounds = limit_bytes.into_iter().chain(machine_bytes);
+            fit::fit_default_caches(&mut self.store, bounds.fold(budget_bytes, u64::min));
+        }
     }
 
     /// Reduces caches, buffers and the number of streams that do not fit under this memory limit.

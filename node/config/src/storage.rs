@@ -78,11 +78,13 @@ pub struct StoreConfig {
     /// Approximate size of the state in memory at which the node flushes it, in bytes. Default:
     /// 33554432.
     pub memtable_bytes: usize,
-    /// Size of the block cache, in bytes. Default: 268435456.
-    pub block_cache_bytes: usize,
+    /// Size of the block cache, in bytes. Default: 268435456, and more with over 2 GiB of memory
+    /// ([`crate::Config::fit_default_caches`]).
+    pub block_cache_bytes: Option<usize>,
     /// Size of the caches of recently used records and conversation lists, for all shards together,
-    /// in bytes. The recipients of conversations get a quarter more. Default: 201326592.
-    pub shard_cache_bytes: usize,
+    /// in bytes. The recipients of conversations get a quarter more. Default: 201326592, and more
+    /// with over 2 GiB of memory.
+    pub shard_cache_bytes: Option<usize>,
     /// Maximum write rate of flushes and compactions together, in bytes per second; a twentieth of
     /// it under light load. Default: 320000000.
     pub compaction_rate_bytes_per_s: u64,
@@ -102,12 +104,28 @@ pub struct StoreConfig {
     pub scrub_bytes_per_s: NonZeroU64,
 }
 
+/// The sizes of the caches of a node that knows no memory limit or budget.
+pub(crate) const BLOCK_CACHE_BYTES: usize = 256 << 20;
+pub(crate) const SHARD_CACHE_BYTES: usize = 192 << 20;
+
 impl StoreConfig {
+    /// The size of the block cache.
+    #[must_use]
+    pub fn block_cache_bytes(&self) -> usize {
+        self.block_cache_bytes.unwrap_or(BLOCK_CACHE_BYTES)
+    }
+
+    /// The size of the caches of all shards.
+    #[must_use]
+    pub fn shard_cache_bytes(&self) -> usize {
+        self.shard_cache_bytes.unwrap_or(SHARD_CACHE_BYTES)
+    }
+
     /// The part of `shard_cache_bytes` for conversation lists: a quarter. The lists of recipients get
     /// as much, in addition.
     #[must_use]
     pub fn list_cache_bytes(&self) -> usize {
-        self.shard_cache_bytes / 4
+        self.shard_cache_bytes() / 4
     }
 }
 
@@ -115,8 +133,8 @@ impl Default for StoreConfig {
     fn default() -> Self {
         Self {
             memtable_bytes: 32 << 20,
-            block_cache_bytes: 256 << 20,
-            shard_cache_bytes: 192 << 20,
+            block_cache_bytes: None,
+            shard_cache_bytes: None,
             compaction_rate_bytes_per_s: 320_000_000,
             warm_dir: None,
             hot_bytes: 64 << 30,

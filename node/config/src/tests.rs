@@ -369,10 +369,11 @@ fn caches_and_streams_fit_under_memory_limit() {
     const MIB: usize = 1 << 20;
     let fitted = |memory_mib: usize| {
         let mut config = load(&format!("{MINIMAL}\n[search]")).expect("valid");
+        config.fit_default_caches(Some((memory_mib * MIB) as u64), None);
         config.fit_memory((memory_mib * MIB) as u64);
         config
     };
-    for memory_mib in [256, 512, 1_024, 2_048] {
+    for memory_mib in [256, 512, 1_024, 2_048, 3_072, 8_192, 65_536] {
         let Config {
             log,
             store,
@@ -381,20 +382,44 @@ fn caches_and_streams_fit_under_memory_limit() {
             ..
         } = fitted(memory_mib);
         let bytes = log.memory_bytes_max
-            + store.block_cache_bytes
+            + store.block_cache_bytes()
             + 3 * store.memtable_bytes
-            + store.shard_cache_bytes
+            + store.shard_cache_bytes()
             + store.list_cache_bytes()
             + search.expect("configured").memory_bytes
             + clients.sessions_max() * (46 << 10);
         // An idle node takes 72 MiB.
         assert!(bytes / MIB + 72 < memory_mib, "{bytes} of {memory_mib} MiB");
     }
-    let (large, default) = (fitted(8_192), load(MINIMAL).expect("valid"));
-    assert_eq!(
-        large.store.block_cache_bytes,
-        default.store.block_cache_bytes
-    );
+}
+
+#[test]
+fn caches_grow_with_a_limit_or_a_budget_unless_configured() {
+    let caches_mib = |before: &str, store: &str, limit_gib: Option<u64>| {
+        let mut config = load(&format!("{before}\n{MINIMAL}\n[store]\n{store}")).expect("valid");
+        let limit_bytes = limit_gib.map(|gib| gib << 30);
+        config.fit_default_caches(limit_bytes, Some(32 << 30));
+        if let Some(limit_bytes) = limit_bytes {
+            config.fit_memory(limit_bytes);
+        }
+        let store = config.store;
+        [store.block_cache_bytes(), store.shard_cache_bytes()].map(|bytes| bytes >> 20)
+    };
+    let budget = |gib: u64| format!("memory_budget_bytes = {}", gib << 30);
+    let (defaults, of_8_gib) = ([256, 192], [1_024, 1_420]);
+    assert_eq!(caches_mib("", "", None), defaults);
+    assert_eq!(caches_mib("", "", Some(1)), [128, 128]);
+    assert_eq!(caches_mib("", "", Some(2)), defaults);
+    assert_eq!(caches_mib("", "", Some(8)), of_8_gib);
+
+    assert_eq!(caches_mib(&budget(8), "", None), of_8_gib);
+    assert_eq!(caches_mib(&budget(8), "", Some(16)), of_8_gib);
+    assert_eq!(caches_mib(&budget(16), "", Some(8)), of_8_gib);
+    assert_eq!(caches_mib(&budget(1), "", Some(8)), defaults);
+    assert_eq!(caches_mib(&budget(900), "", None), [4_096, 6_336]);
+
+    let configured = "block_cache_bytes = 67108864";
+    assert_eq!(caches_mib("", configured, Some(8)), [64, 1_420]);
 }
 
 #[test]

@@ -138,6 +138,11 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
             merged(&spec.config.store, json!({"warm_dir": WARM_DIR})),
         );
     }
+    // Beyond its request, Kubernetes may evict a Pod although it is within its limit.
+    let request = spec.resources.requests.get("memory");
+    if let Some(bytes) = request.and_then(|amount| quantity::bytes(&amount.0)) {
+        set("memory_budget_bytes", json!(bytes));
+    }
     let stop_s = stop_s(spec);
     set("shutdown_timeout", json!(format!("{stop_s}s")));
 

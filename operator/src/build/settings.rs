@@ -26,6 +26,11 @@ pub const NEW_SETTINGS: &[NewSetting] = &[
         field: Some("spec.backups.ledger"),
     },
     NewSetting {
+        name: "memory_budget_bytes",
+        since: Release { major: 0, minor: 5 },
+        field: None,
+    },
+    NewSetting {
         name: "restore.ledger_store",
         since: Release { major: 0, minor: 5 },
         field: Some("spec.restore.ledgerStore"),

@@ -257,6 +257,23 @@ fn ledger_options_reach_the_nodes() {
     assert_eq!(join.get("restore"), Some(&toml::Value::Table(restore)));
 }
 
+#[test]
+fn memory_request_is_the_budget_of_nodes_that_know_that_setting() {
+    let budget = |version: &str, resources: Value| {
+        let cluster = cluster(|object| {
+            object["spec"]["version"] = json!(version);
+            object["spec"]["resources"] = resources.clone();
+        });
+        let files = files(&context(&cluster));
+        let join: toml::Table = files.join.parse().expect("TOML");
+        join.get("memory_budget_bytes")?.as_integer()
+    };
+    let both = json!({"requests": {"memory": "8Gi"}, "limits": {"memory": "12Gi"}});
+    assert_eq!(budget("0.5.0", both.clone()), Some(8 << 30));
+    assert_eq!(budget("0.4.0", both), None);
+    assert_eq!(budget("0.5.0", json!({"limits": {"memory": "12Gi"}})), None);
+}
+
 /// An operator also runs nodes of earlier releases, which reject settings that they do not know.
 #[test]
 fn new_settings_name_their_release() {

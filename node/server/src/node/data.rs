@@ -341,9 +341,9 @@ fn open_store(config: &Config) -> anyhow::Result<Store> {
     let data = &config.data_dir;
     let mut options = StoreOptions::new(data.join(STATE));
     options.memtable_bytes = config.store.memtable_bytes;
-    options.block_cache_bytes = config.store.block_cache_bytes;
+    options.block_cache_bytes = config.store.block_cache_bytes();
     // The cache of conversation lists takes its share from the same setting.
-    options.shard_cache_bytes = config.store.shard_cache_bytes - config.store.list_cache_bytes();
+    options.shard_cache_bytes = config.store.shard_cache_bytes() - config.store.list_cache_bytes();
     options.compaction_rate_bytes_per_second = config.store.compaction_rate_bytes_per_s;
     options.warm = warm_tier(config, &options.path)?;
 

@@ -579,10 +579,13 @@ fn prepare_resources(config: &mut Config) -> anyhow::Result<()> {
     let disk = Disk::of(data).context("cannot read the disk usage of data_dir")?;
     config.fit(disk.bytes);
 
-    if let Some(memory_bytes) = crate::memory::machine_bytes() {
+    let machine_bytes = crate::memory::machine_bytes();
+    let limit_bytes = crate::cgroup::memory_limit_bytes();
+    if let Some(memory_bytes) = machine_bytes {
         config.fit_default_streams(memory_bytes);
     }
-    if let Some(memory_bytes) = crate::cgroup::memory_limit_bytes() {
+    config.fit_default_caches(limit_bytes, machine_bytes);
+    if let Some(memory_bytes) = limit_bytes {
         config.fit_memory(memory_bytes);
     }
 
