@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use carillon_clock::now;
 use carillon_config::newest_version;
 use carillon_control::map::{META_SHARD, MetaState, NodeState, ShardDescriptor};
-use carillon_core::ids::{NodeId, ShardId};
+use carillon_core::ids::ShardId;
 use carillon_proto::KUBERNETES_MANAGER_PREFIX;
 use carillon_proto::admin::replica_status::Role;
 use carillon_proto::admin::{
@@ -415,6 +415,7 @@ fn shard_state(
 
 #[cfg(test)]
 mod tests {
+    use carillon_core::ids::NodeId;
     use carillon_proto::internal::StatusResponse;
 
     use super::*;
