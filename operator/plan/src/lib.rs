@@ -134,6 +134,7 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
     }
 
     plan_existing_cluster(desired, observed, (&members, &rollout), &mut plan);
+    rollout.renew_deadlines(&mut plan);
     // This comes last, because it leaves out the members whose Pods the plan replaces.
     rollout.mark_revisions(&mut plan);
     plan

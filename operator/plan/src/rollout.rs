@@ -35,7 +35,9 @@ const FAILED_REQUESTS_PERCENT: u64 = 5;
 /// one of them is a rollback. A complete rollback drops the later ones, so they get a canary again.
 pub fn rolled_out(desired: &DesiredState, observed: &ObservedState) -> Vec<Revision> {
     let mut all = desired.rolled_out.clone();
-    if let Some(common) = common_revision(desired, observed, &Members::of(desired, observed)) {
+    let members = Members::of(desired, observed);
+    let common = common_revision(desired, observed, &members);
+    if let Some(common) = common.or_else(|| forgotten_stable(desired, observed, &members)) {
         match all.iter().position(|known| known == common) {
             Some(index) => all.truncate(index + 1),
             None => all.push(common.clone()),
@@ -79,6 +81,26 @@ fn common_revision<'a>(
     let is_complete =
         members.staying().count() >= desired.nodes as usize && observed.replacing.is_none();
     (is_complete && members.staying().all(has_run)).then_some(revision)
+}
+
+/// The stable revision of a cluster that has lost its status during a rollout: most members are still
+/// ready with it. Without one, a canary that cannot start could not return, and would lose its volume.
+fn forgotten_stable<'a>(
+    desired: &DesiredState,
+    observed: &ObservedState,
+    members: &Members<'a>,
+) -> Option<&'a Revision> {
+    if desired.stable().is_some() || observed.replacing.is_some() {
+        return None;
+    }
+    let ready = members.staying().filter(|member| member.ready());
+    let revisions: Vec<_> = ready.filter_map(|one| Some(&one.pod?.revision)).collect();
+    let size = members.staying().count().max(desired.nodes as usize);
+    // The revision of the spec must still prove itself on all members.
+    revisions.iter().copied().find(|revision| {
+        let count = revisions.iter().filter(|other| *other == revision).count();
+        2 * count > size && !desired.matches(revision)
+    })
 }
 
 /// How long the canary must be ready, in seconds.
@@ -330,6 +352,34 @@ impl<'a> Rollout<'a> {
             revision: revision.clone(),
             has_been_ready: false,
         })
+    }
+
+    /// Recreates Pods of the candidate that wait for a machine. The deadline counts from the creation of a
+    /// Pod. So one that had waited for longer would fail the candidate just when it can start at last.
+    /// Such a Pod has no process, and its successor always has half of the deadline left.
+    pub fn renew_deadlines(&self, plan: &mut Plan) {
+        let (desired, observed) = (self.desired, self.observed);
+        if self.verdict.is_none() || desired.stable().is_none() {
+            return;
+        }
+        let age_s_max = desired.update_strategy.progress_deadline_s.div_ceil(2);
+        for member in self.changed().filter(|member| !member.has_been_ready()) {
+            let waits = |pod: &&Pod| {
+                let is_unplaced = pod.host.is_none() && pod.trouble.is_some() && !pod.terminating;
+                let marked = member.claim.and_then(|claim| claim.revision.as_ref());
+                is_unplaced
+                    && marked == Some(&pod.revision)
+                    && observed.now_s >= pod.created_s + age_s_max
+            };
+            let is_excused = member.lacks_host(observed) || !member.has_data();
+            if let Some(pod) = member.pod.filter(waits)
+                && is_excused
+                && !plan.replaces(&member.name)
+            {
+                let why = "the Pod waits for a machine, so its deadline begins again";
+                Self::replace_pod(member, &pod.revision, why, plan);
+            }
+        }
     }
 
     /// Records the revision of each Pod that stays. This also undoes the record for a restart that was

@@ -226,6 +226,10 @@ impl World {
             pod.trouble = Some("no Kubernetes node has so much memory".to_owned());
             return;
         }
+        if self.lacks_machine.contains(name) {
+            pod.trouble = Some("no Kubernetes node accepts it".to_owned());
+            return;
+        }
         let up: Vec<HostName> = self
             .hosts
             .iter()
@@ -257,11 +261,13 @@ impl World {
     pub fn hosts_seen(&self) -> BTreeMap<HostName, plan::Host> {
         let seen = self.hosts.iter().map(|(name, host)| {
             let silent_s = self.now_s - host.down_since_s;
+            let host_of = |member| self.claims.get(member)?.pinned.as_ref();
+            let mut waited_for = self.lacks_machine.iter().filter_map(host_of);
             let seen = plan::Host {
                 // Three zones, by the last digit of the name.
                 zone: (name.0.bytes().last().unwrap_or(0) % 3).to_string(),
                 ready: host.up || silent_s < NOT_READY_AFTER_S,
-                cordoned: false,
+                cordoned: waited_for.any(|host| host == name),
                 out_of_service: false,
             };
             (name.clone(), seen)

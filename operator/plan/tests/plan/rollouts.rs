@@ -187,6 +187,58 @@ fn storage_class_can_be_corrected_at_any_step() {
     }
 }
 
+/// Checks that the revision of the spec becomes the stable one, without a second try.
+fn passes(world: &mut World) {
+    (0..2 * ROLLOUT_TICKS).for_each(|_| world.tick());
+    let (desired, told) = (&world.desired, world.told());
+    let candidate = &desired.revisions.candidate;
+    let has_passed = desired.stable() == Some(&desired.revision);
+    assert!(has_passed, "{candidate:?}\n{told}");
+}
+
+/// The time that a Pod waits for its machine says nothing about its revision, also after the wait.
+#[test]
+fn good_revision_passes_after_its_pod_has_waited_for_a_machine() {
+    for seed in 0..DEADLINE_S {
+        println!("seed {seed}");
+        let mut world = World::new(seed, WrongPlan::None);
+        (world.desired.nodes, world.desired.replication_factor) = (3, 3);
+        (world.local_volumes, world.repairs) = (true, false);
+        world.desired.replacement.after_s = 1_000;
+        // The model's operator may pause for several ticks, which is much of the usual deadline.
+        world.desired.update_strategy.progress_deadline_s = 2 * DEADLINE_S;
+        convergence::check(&mut world);
+        if seed.is_multiple_of(2) {
+            world.lacks_machine = world.claims.keys().cloned().collect();
+        } else {
+            world.lacks_machine = [MemberName::new("chat", 3)].into();
+            world.desired.nodes = 4;
+        }
+        apply(&mut world, Change::Good);
+        (0..ROLLOUT_TICKS + seed).for_each(|_| world.tick());
+        world.lacks_machine.clear();
+        passes(&mut world);
+    }
+}
+
+/// A tool that restores an ImCluster from its manifest leaves out the status.
+#[test]
+fn canary_returns_although_the_status_was_lost() {
+    for tick in 0..DEADLINE_S {
+        println!("after tick {tick}");
+        let mut world = cluster(tick, WrongPlan::None);
+        let (stable, volumes) = (world.desired.revision.clone(), claims(&world));
+        apply(&mut world, Change::Crashes);
+        (0..tick).for_each(|_| world.tick());
+        world.desired.rolled_out.clear();
+        world.desired.revisions.candidate = None;
+        (0..ROLLOUT_TICKS).for_each(|_| world.tick());
+        assert_eq!(claims(&world), volumes, "{}", world.told());
+        let mut pods = world.pods.values();
+        assert!(pods.all(|pod| pod.revision == stable), "{}", world.told());
+    }
+}
+
 /// A hundred members with one Kubernetes node each, and two shards for each member.
 fn large_cluster(seed: u64) -> World {
     let mut world = World::new(seed, WrongPlan::None);

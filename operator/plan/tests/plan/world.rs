@@ -53,6 +53,8 @@ pub struct World {
     pub reached: BTreeSet<(Revision, MemberName)>,
     /// The revisions whose Pods need a Secret that was deleted.
     pub lacks_secret: BTreeSet<Revision>,
+    /// The members whose Pods no Kubernetes node accepts: it is cordoned, or a new member lacks one.
+    pub lacks_machine: BTreeSet<MemberName>,
     /// The storage class that each claim of a second volume was created with.
     pub warm_classes: BTreeMap<MemberName, String>,
     /// The number of requests that the operator has made for fresh reads.
@@ -139,6 +141,7 @@ impl World {
             mounts_warm: BTreeMap::new(),
             reached: BTreeSet::new(),
             lacks_secret: BTreeSet::new(),
+            lacks_machine: BTreeSet::new(),
             warm_classes: BTreeMap::new(),
             fresh_reads: 0,
             hosts: hosts.collect(),
