@@ -9,7 +9,7 @@
 //! node pool.
 
 use crate::desired::{DesiredState, Size, Verdict};
-use crate::members::{Member, Members};
+use crate::members::{Member, MemberDisposition, Members};
 use crate::observed::{ClusterObservation, Disk, MemberName, ObservedState, Pod, Uid, Volume};
 use crate::steps::{BlockerKind, OperationKind, Plan, Step};
 
@@ -41,7 +41,10 @@ pub fn clear_stale(observed: &ObservedState, plan: &mut Plan) {
 /// was corrected, or the spec that wanted them has failed or was taken back.
 pub fn clear_unbound_warm(desired: &DesiredState, members: &Members<'_>, plan: &mut Plan) {
     let has_failed = matches!(desired.stored_verdict(), Verdict::Failed(_));
-    for member in members.staying() {
+    // A surplus member must start, too: it may have the only replica of a shard.
+    let may_start =
+        |member: &&Member<'_>| member.stays() || member.disposition == MemberDisposition::Surplus;
+    for member in members.all.iter().filter(may_start) {
         let (Some(claim), Some(warm)) = (member.claim, member.warm) else {
             continue;
         };

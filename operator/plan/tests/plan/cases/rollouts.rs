@@ -1,7 +1,7 @@
 //! The revision of a member whose Pod is missing or cannot start.
 
 use carillon_operator_plan::{
-    Canary, CanaryClients, EarlierRevision, Verdict, candidate, evictable, rolled_out,
+    Canary, CanaryClients, EarlierRevision, Verdict, WarmClaim, candidate, evictable, rolled_out,
 };
 
 use super::*;
@@ -281,4 +281,28 @@ fn moves_of_replicas_block_no_eviction() {
         of(&mut seen, index).is_receiving = true;
     }
     assert_eq!(evictable(&desired(3), &seen), None);
+}
+
+#[test]
+fn corrected_class_replaces_the_unbound_second_claim_of_a_member_that_leaves() {
+    let (mut wanted, mut seen) = (desired(3), observed(4));
+    wanted.warm = Some(wanted.volume);
+    strand(&mut seen, 3);
+    seen.pods.remove(&member(3));
+    of(&mut seen, 3).state = NodeState::Decommissioning;
+    let warm = WarmClaim {
+        uid: Uid("warm-3".to_owned()),
+        requested_bytes: wanted.volume.bytes,
+        capacity_bytes: None,
+        terminating: false,
+        is_superseded: true,
+    };
+    let delete = Step::DeleteVolume {
+        member: member(3),
+        volume: Volume::Warm,
+        uid: warm.uid.clone(),
+    };
+    seen.warm.insert(member(3), warm);
+    let planned = plan(&wanted, &seen);
+    assert!(planned.steps.contains(&delete), "{planned:?}");
 }
