@@ -357,6 +357,11 @@ const CRASH_LOOP: &str = "CrashLoopBackOff";
 const LAST_ERROR_CHARS_MAX: usize = 400;
 /// The beginning of the error of a node that has an empty volume, and finds no cluster.
 const NO_DATA: &str = "the data directory is empty";
+/// What the scheduler says of Kubernetes nodes that cannot reach a volume, in its newer and older words.
+const VOLUME_CONFLICTS: [&str; 2] = [
+    "PersistentVolume's node affinity",
+    "volume node affinity conflict",
+];
 
 /// Returns the disk with this name from the end of the log of a node that has exited with an error,
 /// and does not run again.
@@ -510,6 +515,8 @@ pub fn parse_pod(pod: &Pod) -> plan::Pod {
                 .filter(|container| container.started != Some(true))
                 .and_then(last_error)
                 .is_some_and(|words| words.starts_with(NO_DATA)),
+        is_barred_by_volume: scheduling_trouble(pod)
+            .is_some_and(|why| VOLUME_CONFLICTS.iter().any(|words| why.contains(words))),
         // The Pod repairs the spread of the members, and may not use the place of another one.
         needs_new_place: annotations.contains_key(NEW_PLACE_ANNOTATION),
         ended: matches!(phase, "Succeeded" | "Failed"),
@@ -622,6 +629,25 @@ mod tests {
         assert_eq!(disks(exit.clone()), reported);
         assert_eq!(disks(serde_json::json!({"waiting": {}})), reported);
         assert_eq!(disks(serde_json::json!({"running": {}})), [None, None]);
+    }
+
+    #[test]
+    fn only_the_scheduler_bars_a_pod_by_its_volume() {
+        let is_barred = |why: &str| {
+            let message = format!("0/3 nodes are available: 3 {why}.");
+            let condition = serde_json::json!({
+                "type": "PodScheduled", "status": "False", "message": message,
+            });
+            let pod = serde_json::json!({"status": {"conditions": [condition]}});
+            parse_pod(&serde_json::from_value(pod).expect("a Pod")).is_barred_by_volume
+        };
+        assert!(is_barred(
+            "node(s) didn't match PersistentVolume's node affinity"
+        ));
+        assert!(!is_barred(
+            "node(s) didn't match Pod's node affinity/selector"
+        ));
+        assert!(!is_barred("Insufficient memory"));
     }
 
     #[test]

@@ -176,14 +176,19 @@ impl<'a> Member<'a> {
         self.has_data() && !self.lacks_host(observed) && (is_trying || will_return)
     }
 
-    /// The member's Kubernetes node is dead, or does not let its Pod come back. No revision changes that.
+    /// The member's Kubernetes node is dead or gone, or does not let its Pod come back. No revision
+    /// changes that.
     pub(crate) fn lacks_host(&self, observed: &ObservedState) -> bool {
         let host = self.host().and_then(|name| observed.hosts.get(name));
         if self.pod.is_some_and(|pod| pod.host.is_some()) {
             return host.is_none_or(|host| !host.ready);
         }
-        // This is the host that the volume was created for. A network volume may have outlived it.
-        host.is_some_and(|host| !host.ready || host.cordoned)
+        // This is the host that the volume was created for. A network volume may have outlived it,
+        // so only the scheduler tells whether the Pod needs a host that is gone.
+        match host {
+            Some(host) => !host.ready || host.cordoned,
+            None => self.host().is_some() && self.pod.is_some_and(|pod| pod.is_barred_by_volume),
+        }
     }
 
     /// The second volume with part of the member's data no longer exists. If the claim was
@@ -377,7 +382,10 @@ fn find_moves(desired: &DesiredState, observed: &ObservedState, all: &mut [Membe
     for member in all.iter_mut().filter(|member| member.stays()) {
         let is_superseded = member.is_superseded() && observed.existing_cluster_id.is_some();
         member.move_reason = is_superseded.then_some(MoveReason::Superseded);
-        is_changing |= is_superseded || member.outdated(desired);
+        // A member without a Pod counts, too. Otherwise the deletion of a surplus Pod would start a
+        // repair in which its member stays, and the next Pod would end that repair again.
+        let will_be_outdated = member.revision().is_some_and(|own| !desired.matches(own));
+        is_changing |= is_superseded || member.outdated(desired) || will_be_outdated;
         // A new member counts once it has data, so that the reason lasts until then.
         if member.has_data() {
             hosts.extend(member.host().cloned());

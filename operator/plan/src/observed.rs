@@ -185,6 +185,9 @@ pub struct Pod {
     pub is_sealed: bool,
     /// The Pod is not ready, and its node has exited because its volume is empty.
     pub lacks_data: bool,
+    /// The scheduler finds no place for the Pod, and its volume is tied to other Kubernetes nodes than
+    /// some that would fit.
+    pub is_barred_by_volume: bool,
     /// The Pod was created to spread the members better. It may not share a Kubernetes node or a
     /// zone with them, whichever was the reason for its move.
     pub needs_new_place: bool,

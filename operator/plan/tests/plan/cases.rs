@@ -116,6 +116,7 @@ pub fn pod(index: u32) -> Pod {
         bootstraps: false,
         is_sealed: false,
         lacks_data: false,
+        is_barred_by_volume: false,
         needs_new_place: false,
         ended: false,
         started: true,

@@ -8,6 +8,9 @@ use crate::invariants::convergence;
 use crate::world::{World, WrongPlan};
 use crate::{PRUNING_STEP, faults, seeds};
 
+/// Seeds that once found a bug: a member whose volume was on a removed machine failed each rollout, and
+/// a surplus Pod was deleted and created without end.
+const FAILED_SEEDS: [u64; 2] = [615, 2160];
 /// Maximum number of ticks until no Pod is left.
 const STOP_TICKS_MAX: u64 = 2_500;
 /// Number of ticks without a Pod after which no stale read creates one.
@@ -78,7 +81,8 @@ fn hibernation_during_a_change_replaces_no_member() {
 
 #[test]
 fn troubled_cluster_hibernates_and_wakes() {
-    for seed in seeds().into_iter().step_by(PRUNING_STEP) {
+    let usual = seeds().into_iter().step_by(PRUNING_STEP);
+    for seed in usual.chain(FAILED_SEEDS) {
         println!("seed {seed}");
         let mut world = World::new(seed, WrongPlan::None);
         // Few ticks leave the cluster in its creation.

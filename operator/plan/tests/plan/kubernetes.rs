@@ -16,6 +16,8 @@ const NOT_READY_AFTER_S: u64 = 2;
 
 /// A storage class that does not exist. `Revisions::volumes` is the class of second volumes.
 pub const MISSPELT_CLASS: &str = "misspelt";
+/// The trouble of a Pod whose volume is on a Kubernetes node that is down or gone.
+const NO_HOST: &str = "no Kubernetes node has its volume";
 
 pub struct Host {
     pub up: bool,
@@ -239,7 +241,7 @@ impl World {
             .filter(|name| !pod.excluded.contains(name))
             .collect();
         if up.is_empty() {
-            pod.trouble = Some("no Kubernetes node has its volume".to_owned());
+            pod.trouble = Some(NO_HOST.to_owned());
             return;
         }
         let host = up[self.rng.below(up.len() as u64) as usize].clone();
@@ -316,6 +318,7 @@ impl World {
                 bootstraps: matches!(pod.start, Start::Bootstrap { .. }),
                 is_sealed: pod.is_sealed,
                 lacks_data: pod.trouble.as_deref() == Some(NO_DATA),
+                is_barred_by_volume: pod.trouble.as_deref() == Some(NO_HOST),
                 needs_new_place: !pod.excluded.is_empty(),
                 ended: pod.ended,
                 started: pod.running,

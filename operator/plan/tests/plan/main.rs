@@ -34,8 +34,9 @@ const SEEDS: u64 = 3_000;
 /// `make test` runs this many of them. `make soak` sets `CARILLON_TEST_SOAK`, and runs all.
 const USUAL_SEEDS: u64 = 300;
 /// Seeds that once found a bug: a bound volume in a repair, a Pod of a deleted claim, a node
-/// that was lost before its claim had a mark, and a failed canary that was the only member left.
-const FAILED_SEEDS: [u64; 4] = [704, 719, 2355, 2544];
+/// that was lost before its claim had a mark, a failed canary that was the only member left, and a
+/// member whose volume was on a removed machine.
+const FAILED_SEEDS: [u64; 5] = [704, 719, 2355, 2544, 2170];
 /// The claims are pruned in one of this many.
 const PRUNING_STEP: usize = 5;
 /// Number of ticks with faults.

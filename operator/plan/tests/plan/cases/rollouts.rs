@@ -99,6 +99,9 @@ fn cordoned_kubernetes_node_fails_no_rollout_but_a_former_one_is_no_excuse() {
     assert!(!has_failed(&wanted, &seen));
     seen.hosts.remove(&host);
     assert!(has_failed(&wanted, &seen));
+    // Unless the volume was on that machine.
+    pod_of(&mut seen, 1).is_barred_by_volume = true;
+    assert!(!has_failed(&wanted, &seen));
 }
 
 #[test]
