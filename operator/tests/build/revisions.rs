@@ -7,7 +7,7 @@ use carillon_operator::build::{Context, pod};
 use carillon_operator::observe::{self, Kubernetes, Objects};
 use carillon_operator::resolve::{self, NodeImages};
 use carillon_operator::revisions;
-use carillon_operator_plan::{MemberName, Revision, Start};
+use carillon_operator_plan::{MemberName, Revision, Start, Volume};
 use serde_json::json;
 
 use crate::example::{cluster, context, files};
@@ -35,12 +35,19 @@ fn reconcile(cluster: &ImCluster, pods: [&str; 3]) -> ImClusterStatus {
         let pod = pod::pod(&context, &files(&context), &name, &Start::Join);
         Arc::new(serde_json::from_value(pod.body).expect("a Pod"))
     });
+    let claims = (0..3).map(|index| {
+        let name = MemberName::new("chat", index);
+        let claim = pod::claim(&context(cluster), &name, Volume::Data, 1 << 30);
+        Arc::new(serde_json::from_value(claim.body).expect("a claim"))
+    });
     let objects = Objects {
         pods: pods.collect(),
+        claims: claims.collect(),
         ..Objects::default()
     };
     let kubernetes = observe::parse(cluster, &objects);
-    let mut observed = kubernetes.observed(100, Err("no report".to_owned()));
+    // Each Pod has been ready for longer than a canary soaks.
+    let mut observed = kubernetes.observed(100_000, Err("no report".to_owned()));
     for pod in observed.pods.values_mut() {
         (pod.started, pod.ready_since_s) = (true, Some(1));
     }
