@@ -433,18 +433,36 @@ fn last_exit(pod: &Pod) -> Option<String> {
     Some(format!("{reason} (exit code {})", exit.exit_code))
 }
 
+/// The init containers and sidecars, without those that have done their work.
+fn other_containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    let statuses = pod.status.iter();
+    let all = statuses.flat_map(|one| [&one.init_container_statuses, &one.container_statuses]);
+    all.flatten().flatten().filter(|container| {
+        let exit = container
+            .state
+            .as_ref()
+            .and_then(|state| state.terminated.as_ref());
+        container.name != NODE_CONTAINER && exit.is_none_or(|exit| exit.exit_code != 0)
+    })
+}
+
 /// Returns why an init container or a sidecar does not run.
 fn other_containers_trouble(pod: &Pod) -> Option<String> {
-    let status = pod.status.as_ref()?;
-    let all = [&status.init_container_statuses, &status.container_statuses];
-    all.into_iter().flatten().flatten().find_map(|container| {
-        let waiting = container.state.as_ref()?.waiting.as_ref()?;
+    other_containers(pod).find_map(|container| {
+        let (name, state) = (&container.name, container.state.as_ref()?);
+        // A crashed container shows its exit for a while, and only then waits for its restart.
+        if let Some(exit) = &state.terminated {
+            let is_crash = pod.metadata.deletion_timestamp.is_none();
+            let code = exit.exit_code;
+            return is_crash.then(|| format!("container {name} has exited with code {code}"));
+        }
+        let waiting = state.waiting.as_ref()?;
         let reason = waiting
             .reason
             .as_deref()
             .filter(|reason| !STARTING_REASONS.contains(reason))?;
         let message = waiting.message.as_deref().unwrap_or_default();
-        Some(format!("container {}: {reason}: {message}", container.name))
+        Some(format!("container {name}: {reason}: {message}"))
     })
 }
 
@@ -458,7 +476,7 @@ fn scheduling_trouble(pod: &Pod) -> Option<String> {
     let scheduled = pod_condition(pod, "PodScheduled").filter(|one| one.status == "False")?;
     let message = scheduled.message.clone()?;
     Some(if message.contains("unbound immediate") {
-        format!("check that the storage class of spec.storage exists and works: {message}")
+        format!("check that the storage classes in spec.storage exist and work: {message}")
     } else {
         message
     })
@@ -531,6 +549,9 @@ pub fn parse_pod(pod: &Pod) -> plan::Pod {
         restarts: container
             .map(|container| u32::try_from(container.restart_count).unwrap_or_default())
             .unwrap_or_default(),
+        other_restarts: other_containers(pod)
+            .map(|container| u32::try_from(container.restart_count).unwrap_or_default())
+            .sum(),
         // The first cause counts: no host, then the node's own container, then any other one.
         trouble: scheduling_trouble(pod)
             .or_else(|| container.and_then(node_container_trouble))
@@ -629,6 +650,21 @@ mod tests {
         assert_eq!(disks(exit.clone()), reported);
         assert_eq!(disks(serde_json::json!({"waiting": {}})), reported);
         assert_eq!(disks(serde_json::json!({"running": {}})), [None, None]);
+    }
+
+    #[test]
+    fn init_container_counts_until_it_has_succeeded() {
+        let seen = |exit_code: i32| {
+            let pod = serde_json::json!({"status": {"initContainerStatuses": [{
+                "name": "setup", "image": "", "imageID": "", "ready": false, "restartCount": 2,
+                "state": {"terminated": {"exitCode": exit_code}},
+            }]}});
+            let pod = parse_pod(&serde_json::from_value(pod).expect("a Pod"));
+            (pod.other_restarts, pod.trouble)
+        };
+        let why = "container setup has exited with code 3";
+        assert_eq!(seen(3), (2, Some(why.to_owned())));
+        assert_eq!(seen(0), (0, None));
     }
 
     #[test]

@@ -161,8 +161,8 @@ fn facts(cluster: &ImCluster, status: &ImClusterStatus, now_s: i64, paint: Paint
     }
     if let Some(work) = &status.remaining_work {
         facts.push(format!(
-            "remaining: {} splits, {} merges, {} moves, {}, about {} min",
-            work.splits, work.merges, work.moves, work.size, work.minutes
+            "remaining: {} splits, {} merges, {} moves, {} leader changes, {}, about {} min",
+            work.splits, work.merges, work.moves, work.leader_changes, work.size, work.minutes
         ));
     }
 
@@ -178,7 +178,13 @@ fn facts(cluster: &ImCluster, status: &ImClusterStatus, now_s: i64, paint: Paint
         let age_s = u64::try_from(now_s - last.0.as_second()).unwrap_or_default();
         facts.push(format!("last backup {} ago", duration(age_s)));
     }
-    if let Some(certificates) = &status.certificates {
+    // The time below is only that of the operator's own certificates. It must not hide a fault of another.
+    let mut conditions = status.conditions.iter();
+    if let Some(fault) =
+        conditions.find(|one| one.type_ == "CertificatesValid" && one.status == "False")
+    {
+        facts.push(paint.bad(&format!("certificates: {}", fault.reason)));
+    } else if let Some(certificates) = &status.certificates {
         let left_s = certificates.next_not_after.0.as_second() - now_s;
         let ends = match u64::try_from(left_s) {
             Ok(left_s) => format!("certificates expire in {}", duration(left_s)),

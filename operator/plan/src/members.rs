@@ -149,7 +149,7 @@ impl<'a> Member<'a> {
             return false;
         };
         // These have other causes. A new member may only lack a machine, and no data waits for it.
-        if (!self.has_data() && pod.restarts == 0)
+        if (!self.has_data() && pod.all_restarts() == 0)
             || pod.lacks_data
             || self.lacks_host(observed)
             || self.warm.is_some_and(|warm| warm.is_superseded)
@@ -161,7 +161,10 @@ impl<'a> Member<'a> {
             return pod.keeps_crashing();
         }
         // A node that runs is not ready either while the others have no quorum.
-        !pod.started || pod.restarts > 0 || observed.has_quorum() || observed.claims.len() == 1
+        !pod.started
+            || pod.all_restarts() > 0
+            || observed.has_quorum()
+            || observed.claims.len() == 1
     }
 
     /// Whether the member may only be down because of its revision. Its volume must stay then.

@@ -144,7 +144,7 @@ pub fn report_unready(
             (Some(pod), _) if pod.ready_since_s.is_none() => match &pod.trouble {
                 Some(trouble) => format!("its Pod cannot start: {trouble}"),
                 None if pod.started
-                    && pod.restarts == 0
+                    && pod.all_restarts() == 0
                     && member.has_been_ready()
                     && observed.now_s
                         >= pod.created_s + desired.update_strategy.progress_deadline_s =>
@@ -156,7 +156,7 @@ pub fn report_unready(
             // Without an answer of the cluster, nothing is known about the node of a ready Pod.
             _ if observed.cluster.is_err() => continue,
             (_, None) => "its node has not joined the cluster yet".to_owned(),
-            (_, Some(node)) if !node.up => "its node is not reachable yet".to_owned(),
+            (_, Some(node)) if !node.up => "its node does not answer the other nodes".to_owned(),
             (_, Some(node)) if !node.caught_up => "its node is catching up".to_owned(),
             (_, Some(node)) if node.state == NodeState::Lost => {
                 "its node was marked as lost and is returning to service".to_owned()

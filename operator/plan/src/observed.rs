@@ -197,8 +197,10 @@ pub struct Pod {
     pub started: bool,
     /// Time since which the Pod is ready, in seconds since 1970; `None` if it is not.
     pub ready_since_s: Option<u64>,
-    /// Number of restarts of the container.
+    /// Number of restarts of the node's container.
     pub restarts: u32,
+    /// The same for all sidecars, and for an init container until it has succeeded.
+    pub other_restarts: u32,
     /// Why the Pod cannot start, human-readable.
     pub trouble: Option<String>,
     /// The data disk as the node reported it when it exited with an error; `None` while it runs.
@@ -208,10 +210,15 @@ pub struct Pod {
 }
 
 impl Pod {
-    /// Whether its container waits to start again after several crashes.
+    /// The restarts of all containers. The Pod serves no client while any of them is down.
+    pub(crate) fn all_restarts(&self) -> u32 {
+        self.restarts.saturating_add(self.other_restarts)
+    }
+
+    /// Whether a container waits to start again after several crashes.
     pub(crate) fn keeps_crashing(&self) -> bool {
         const CRASHES_MIN: u32 = 3;
-        self.trouble.is_some() && self.restarts >= CRASHES_MIN
+        self.trouble.is_some() && self.all_restarts() >= CRASHES_MIN
     }
 }
 

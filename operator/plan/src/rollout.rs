@@ -197,6 +197,8 @@ impl<'a> Rollout<'a> {
         let name = &member.name;
         if member.misses_deadline(self.desired, self.observed) {
             let trouble = pod.trouble.as_deref().unwrap_or("it is not ready");
+            // The status continues the sentence.
+            let trouble = trouble.trim_end_matches('.');
             return Some(format!(
                 "{name} has not started within spec.updateStrategy.progressDeadline: {trouble}"
             ));
@@ -211,7 +213,8 @@ impl<'a> Rollout<'a> {
             ));
         }
         let is_canary = *self.desired.stored_verdict() != Verdict::Passed;
-        (is_canary && pod.restarts > 0).then(|| format!("the container of {name} has restarted"))
+        (is_canary && pod.all_restarts() > 0)
+            .then(|| format!("a container of {name} has restarted"))
     }
 
     /// Whether the revision of the spec may reach any further member.

@@ -34,6 +34,7 @@ fn sidecars_and_copies_of_a_pod_are_not_the_node() {
     let seen = observe::parse(&cluster, &objects);
     assert_eq!(seen.running, [("0.3.0".to_owned(), context.image)]);
     assert_eq!(seen.pods[&member].restarts, 1);
+    assert_eq!(seen.pods[&member].other_restarts, 7);
     assert_eq!(seen.last_exits[&member], "OOMKilled (exit code 137)");
 }
 

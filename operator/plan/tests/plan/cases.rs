@@ -122,6 +122,7 @@ pub fn pod(index: u32) -> Pod {
         started: true,
         ready_since_s: Some(NOW_S - 1_000),
         restarts: 0,
+        other_restarts: 0,
         trouble: None,
         disk_at_exit: None,
         warm_disk_at_exit: None,

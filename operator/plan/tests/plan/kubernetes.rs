@@ -324,6 +324,7 @@ impl World {
                 started: pod.running,
                 ready_since_s: pod.ready_since_s,
                 restarts: pod.restarts,
+                other_restarts: 0,
                 trouble: pod.trouble.clone(),
                 disk_at_exit: None,
                 warm_disk_at_exit: None,

@@ -116,6 +116,22 @@ fn new_member_fails_the_candidate_by_crashes_but_not_by_a_lack_of_machines() {
 }
 
 #[test]
+fn sidecar_that_crashes_fails_the_candidate_like_the_node() {
+    let (mut wanted, mut seen) = before_rollout(3);
+    give(&mut seen, 1, "new", true);
+    pod_of(&mut seen, 1).other_restarts = 1;
+    assert!(!has_failed(&wanted, &seen));
+    wanted.update_strategy.soak_s = Some(6_000);
+    assert!(has_failed(&wanted, &seen));
+
+    wanted.update_strategy.soak_s = None;
+    let pod = pod_of(&mut seen, 1);
+    (pod.ready_since_s, pod.other_restarts) = (None, 3);
+    pod.trouble = Some("container shipper: CrashLoopBackOff".to_owned());
+    assert!(has_failed(&wanted, &seen));
+}
+
+#[test]
 fn member_stays_with_a_failed_candidate_if_the_stable_revision_cannot_read_its_data() {
     let (mut wanted, mut seen) = before_rollout(3);
     give(&mut seen, 1, "new", false);
