@@ -440,7 +440,7 @@ async fn repair_restores_damaged_cold_tier_segments() -> Result<()> {
     wait_offloaded(&cluster).await?;
     let admin = admin(&cluster)?;
     try_backup(&admin, &address(&store), "one").await?;
-    let segments = files_in(cold.path())?;
+    let segments = tiers::segments(cold.path())?;
     let (first, others) = segments
         .split_first()
         .context("the cold tier has no segments")?;
@@ -567,7 +567,7 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     options.extra_config += "\n[search]\n\n[store]\nscrub_interval = \"5s\"\n";
     let mut cluster = Cluster::start(options).await?;
     tiers::offloaded_small_group(&cluster, "victim").await?;
-    let [file] = &files_in(cold.path())?[..] else {
+    let [file] = &tiers::segments(cold.path())?[..] else {
         bail!("one segment is expected");
     };
     let name = &*file.file_name().context("no name")?.to_string_lossy();

@@ -166,7 +166,7 @@ pub(super) async fn reactions(
 }
 
 /// Returns the segments of the only cluster in the store.
-fn segments(store: &Path) -> Result<Vec<PathBuf>> {
+pub(super) fn segments(store: &Path) -> Result<Vec<PathBuf>> {
     let mut clusters = list(&store.join("segments"))?;
     clusters.retain(|directory| !directory.ends_with("_markers"));
     let [cluster] = clusters.as_slice() else {
