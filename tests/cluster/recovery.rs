@@ -111,15 +111,17 @@ async fn lose(cluster: &mut Cluster, load: &Load, lost: [u64; 2]) -> Result<()> 
 /// Marks both nodes lost. Recovery is rejected before that.
 async fn mark_all_lost(cluster: &Cluster, lost: [u64; 2], shard: u32) -> Result<()> {
     let early = cluster.recovery(shard).await?;
+    // Silence proves no loss, so the advice is the page that says how to prove it.
+    let advises = |text| early.blockers.iter().any(|why| why.contains(text));
     ensure!(
-        early.blockers.iter().any(|why| why.contains("mark-lost")),
+        advises("lost-quorum.md") && !advises("mark-lost"),
         "{early:?}"
     );
     let rejected = cluster.recover(shard).await;
     let rejected = rejected
         .expect_err("the killed nodes may return")
         .to_string();
-    ensure!(rejected.contains("mark-lost"), "{rejected}");
+    ensure!(rejected.contains("lost-quorum.md"), "{rejected}");
     for node in lost {
         cluster.mark_lost(node).await?;
     }
