@@ -2,7 +2,7 @@
 //! (decision 0148). Pure. The plan decides; this module reads its input and writes its results.
 //!
 //! A *revision* is the hash of the settings of a Pod, and a member's claim records only that hash. The specs
-//! are in the status, because whoever may edit a claim must not decide what its Pod runs. The *stable*
+//! are in the status, because a user who may edit a claim must not decide what its Pod runs. The *stable*
 //! revision is the last one that all members have run, and the *candidate* is that of the spec.
 
 use std::collections::{BTreeMap, BTreeSet};
