@@ -145,6 +145,7 @@ nav:
           - operate/node-failure.md
           - operate/disk-pressure.md
           - operate/damaged-data.md
+          - operate/passes.md
           - operate/clocks.md
           - operate/overload.md
           - operate/lost-quorum.md

@@ -73,6 +73,7 @@ async fn codes(
     let checksum = ChecksumRequest {
         shard_id: SHARD,
         nonce: 7,
+        ..ChecksumRequest::default()
     };
     let transfer = TransferLeaderRequest {
         shard_id: SHARD,

@@ -164,10 +164,12 @@ test("a shard gets another leader, and splits", async () => {
   await page.getByText("healthy", { exact: true }).waitFor();
 });
 
-test("storage shows the last backup", async () => {
+test("storage shows the last backup and the passes", async () => {
   cluster.command("admin", "backup", "create", "--store", `file://${cluster.directory}/backups`);
   const page = await open(cluster, "/storage");
   await page.getByText(/of which .* are new/).waitFor();
+  const passes = page.getByRole("table", { name: "Passes" });
+  await passes.getByRole("row", { name: /^scrub node 1 / }).waitFor();
   await checkScreen(page, "storage");
 });
 
@@ -191,6 +193,11 @@ test("pages stay small with 100 nodes and 4,000 shards, and leave changes to the
     await page.getByText("of 4,000").waitFor();
     await expectSmall();
   }
+  // Two nodes report the pass of the cluster. The failing scrub comes before those of the other nodes.
+  const passes = page.getByRole("table", { name: "Passes" }).getByRole("row");
+  expect(await passes.nth(1).innerText()).toMatch(/^compare-replicas\s+cluster\s+running\s+41 %/);
+  expect(await passes.nth(2).innerText()).toMatch(/^scrub\s+node 77\s+failing\s+76 %.*Cannot read/s);
+  await checkScreen(page, "large-storage");
 
   await search(page, "node 7");
   await click(page, "button", "Decommission");

@@ -1,5 +1,6 @@
 // The responses of a cluster that is too large to start here. The Kubernetes operator manages it.
 import type { Method, Response } from "../src/api.ts";
+import type { Pass } from "../src/contract/admin.ts";
 
 const range = (length: number) => Array.from({ length }, (_, index) => index);
 
@@ -10,6 +11,13 @@ export function responsesOf(
 ): { [M in Method]?: Response<M> } {
   const minuteMs = Date.now() - (Date.now() % 60_000);
   const slotOf = (shard: number) => Math.floor((shard * 4_096) / shards);
+  const passesOf = (index: number): Pass[] => {
+    const error = index === 76 ? "cannot read the log" : undefined;
+    const scrub: Pass = { kind: "PASS_KIND_SCRUB", started_at_ms: minuteMs, percent: index % 100, error };
+    const compare: Pass = { kind: "PASS_KIND_COMPARE_REPLICAS", cluster_wide: true, started_at_ms: minuteMs };
+    // The leader of the meta group changes, so two nodes report the pass of the cluster.
+    return index < 2 ? [scrub, { ...compare, percent: 41 - index }] : [scrub];
+  };
   return {
     "Admin.GetCluster": {
       cluster_name: "chat",
@@ -33,6 +41,7 @@ export function responsesOf(
         peer_address: `chat-${index}.shop.svc:7701`,
         replicas_placed: Math.round((3 * shards) / nodes),
         round_trips_us: range(nodes).map(other => (other % 3 === index % 3 ? 200 : 1_500)),
+        passes: index + 1 === deadNodeId ? [] : passesOf(index),
       })),
     },
     "Admin.ListShards": {

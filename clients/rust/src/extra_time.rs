@@ -30,10 +30,10 @@ pub(crate) fn extra_time(path: &str, request: &Bytes) -> Duration {
         admin::UpdateClusterSettingsRequest::PATH
         | admin::PlanPlacementRequest::PATH
         | admin::MoveReplicaRequest::PATH => 30,
-        // These read or write the whole state of a shard.
-        admin::ChecksumShardRequest::PATH
-        | admin::FlushShardRequest::PATH
-        | admin::RecoverShardRequest::PATH => 60,
+        // These flush the state of a shard.
+        admin::FlushShardRequest::PATH | admin::RecoverShardRequest::PATH => 60,
+        // This reads a whole shard. The node limits the time of each step, so this limit is only a day.
+        admin::ChecksumShardRequest::PATH => 24 * 60 * 60,
         // These read an object store.
         admin::GetBackupStatusRequest::PATH
         | admin::CreateBackupRequest::PATH

@@ -15,6 +15,7 @@ mod audit;
 mod backup_status;
 mod backups;
 mod canary;
+mod checksums;
 mod cluster_role;
 mod convert;
 mod erasure;
@@ -75,6 +76,7 @@ use tonic::Status;
 
 use crate::actor::actor_of;
 use crate::backup_status::CheckedBackups;
+pub use crate::checksums::{ComparedRange, differ};
 use crate::convert::node_state_from_proto;
 use crate::errors::{
     check_drain_safe, command_error_to_status, map_peer_error, meta_error_to_status,

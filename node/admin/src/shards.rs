@@ -1,4 +1,4 @@
-//! Admin calls for shards: compare replicas, transfer leadership, split, merge. Has no state.
+//! Admin calls for shards: transfer leadership, split, merge. Has no state.
 //!
 //! A shard is a Raft group with a range of slots, the hash values of ids. The meta group
 //! (`META_SHARD`) has the map of shards. Splits and merges only start here: its controller carries
@@ -13,25 +13,19 @@ use carillon_control::map::{
     CancelMerge, ClusterVersion, META_SHARD, MergeError, MergeReason, SetPreferredLeaders,
     SplitReason, StartMerge, StartSplit,
 };
-use carillon_core::command::{Checksum, NextVersion};
+use carillon_core::command::NextVersion;
 use carillon_core::ids::{NodeId, ShardId, Slot};
 use carillon_proto::admin::{
-    CancelMergeRequest, CancelMergeResponse, ChecksumShardResponse, MergeShardsRequest,
-    MergeShardsResponse, SplitShardRequest, SplitShardResponse, TransferLeaderRequest,
-    TransferLeaderResponse,
+    CancelMergeRequest, CancelMergeResponse, MergeShardsRequest, MergeShardsResponse,
+    SplitShardRequest, SplitShardResponse, TransferLeaderRequest, TransferLeaderResponse,
 };
-use carillon_proto::internal::{self, ChecksumRequest};
-use futures_util::future::join_all;
+use carillon_proto::internal;
 use tonic::{Code, Status};
 
 use crate::AdminService;
 use crate::errors::{command_error_to_status, map_peer_error, status_with_reason};
 use crate::settings::check_managed;
 
-/// Replicas that do not return their checksum within this time are left out.
-const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(120);
-/// Timeout for committing the checksum command in the shard.
-const ORDERED_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time to wait for the new leader after a transfer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 const LEADER_POLL: Duration = Duration::from_millis(20);
@@ -57,60 +51,6 @@ impl AdminService {
             router.command_at(Slot(0), &NextVersion, deadline).await??;
         }
         Ok(())
-    }
-
-    /// Lets all replicas of a shard compute the checksum of their state at the same log index.
-    ///
-    /// # Errors
-    /// When the shard does not exist, or has no leader.
-    pub async fn checksum(&self, shard: ShardId) -> Result<ChecksumShardResponse, Status> {
-        let descriptor = self.descriptor(shard).await?;
-        let shard_id = descriptor.shard_id.0;
-        let request = ChecksumRequest {
-            shard_id,
-            nonce: rand::random(),
-        };
-
-        // Each replica hashes its state when it applies this log entry, and keeps the result under
-        // the nonce. If the leader changes meanwhile, the router sends the command again.
-        let command = Checksum {
-            nonce: request.nonce,
-        };
-        let deadline = tokio::time::Instant::now() + ORDERED_TIMEOUT;
-        let slot = descriptor.slots.first;
-        let ordered = self.context.router.command_at(slot, &command, deadline);
-        // Shards do not reject this command.
-        let _ = ordered.await.map_err(|error| {
-            let metadata = [("shard_id", shard_id.to_string())];
-            status_with_reason(Reason::NoLeader, error.to_string(), metadata)
-        })?;
-
-        let requests = descriptor.replicas.iter().map(|replica| async {
-            let client = self.client(replica.node_id).ok()?;
-            let answer = tokio::time::timeout(CHECKSUM_TIMEOUT, client.checksum(request))
-                .await
-                .ok()?;
-            answer.ok()
-        });
-        let answers: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
-
-        let log_index = answers.first().map_or(0, |answer| answer.log_index);
-        let same_index = answers.iter().all(|answer| answer.log_index == log_index);
-        let mut replicas: Vec<_> = answers
-            .into_iter()
-            .filter_map(|answer| answer.checksum)
-            .collect();
-        replicas.sort_by_key(|replica| replica.node_id);
-        let equal = replicas
-            .windows(2)
-            .all(|pair| pair[0].checksum == pair[1].checksum);
-        // A replica without an answer proves nothing, so the shard does not count as consistent.
-        let consistent = same_index && equal && replicas.len() == descriptor.replicas.len();
-        Ok(ChecksumShardResponse {
-            log_index,
-            replicas,
-            consistent,
-        })
     }
 
     /// Transfers the leadership of a shard to a node, and makes it the preferred leader.

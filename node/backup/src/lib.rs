@@ -32,6 +32,7 @@
 //! completed backup is never used again.
 
 mod archive;
+mod base_backup;
 mod catalog;
 mod chain;
 mod cluster_role;
@@ -145,6 +146,8 @@ pub struct NodeContext {
     pub ledger_store: Option<Arc<str>>,
     /// The log archive's progress for the shards of this node.
     pub archive: Arc<Archive>,
+    /// The progress of passes, such as a base backup.
+    pub passes: Arc<carillon_worker::Passes>,
 }
 
 /// What is known about the files of a backup.

@@ -33,21 +33,19 @@ use carillon_clock::{ago, now, until_trusted};
 use carillon_config::LogArchiveConfig;
 use carillon_control::map::{ClusterVersion, Demotion, META_SHARD, OwnershipChange};
 use carillon_log::failpoint;
-use carillon_objects::UPLOAD_BYTES_PER_S;
 use carillon_proto::internal::backup_command::Command;
 use carillon_proto::internal::backup_event::Event;
 use carillon_proto::internal::{
     BackupArchived, BackupCopy, CheckpointShard, ShardLogIndex, TakeCheckpoint,
 };
 use futures_util::future::try_join_all;
-use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::chain::{Cause, CheckpointId};
 use crate::maker::{Participant, REPORT_TIMEOUT, STEP_MAX, pause_all, send_all};
 use crate::{
-    BackupRequest, BackupStore, LOG, NodeContext, Verification, make, self_hash, update_ownership,
+    BackupStore, LOG, NodeContext, Verification, base_backup, self_hash, update_ownership,
 };
 
 /// Minimum interval between checkpoints while no shard changes. It is also how far in the future a
@@ -390,6 +388,7 @@ impl BaseCheck {
     async fn run(&self) -> anyhow::Result<()> {
         let store = self.context.archive.backup_store(&self.config.store)?;
         if self.has_base(&store).await? {
+            base_backup::end_needless(&self.context);
             return Ok(());
         }
         create_base_backup(&self.context, &self.config, &store, &self.cluster).await
@@ -536,22 +535,8 @@ async fn create_base_backup(
     backup_store: &BackupStore,
     cluster: &str,
 ) -> anyhow::Result<()> {
-    let request = BackupRequest {
-        store: config.store.clone(),
-        directory: cluster.to_owned(),
-        name: name_of(now().0),
-        bytes_per_s: UPLOAD_BYTES_PER_S,
-        is_automatic: true,
-    };
-    // Nothing reads the progress; the log reports the end.
-    let (reporter, _) = mpsc::channel(1);
-    let manifest = match make(context, &request, &reporter).await {
-        Ok(manifest) => manifest,
-        Err(error) => {
-            backup_store.abandon(cluster, &request.name).await?;
-            return Err(error);
-        }
-    };
+    let (name, manifest) =
+        base_backup::make_or_continue(context, config, backup_store, cluster).await?;
 
     // A running copy of the cluster's disks may need the old backups. The new backup is complete,
     // so this is no failure.
@@ -572,7 +557,7 @@ async fn create_base_backup(
         is_safe |= matches!(verification, Verification::Intact { .. });
     }
     if !is_safe {
-        backup_store.ensure_intact(&manifest, &request.name).await?;
+        backup_store.ensure_intact(&manifest, &name).await?;
     }
 
     let deleted = backup_store.delete(cluster, &old).await?;
@@ -582,13 +567,6 @@ async fn create_base_backup(
         "deleted expired backups from the archive"
     );
     Ok(())
-}
-
-/// The name of a backup taken at this time.
-pub(super) fn name_of(at_ms: i64) -> String {
-    let since_epoch = Duration::from_millis(at_ms.max(0) as u64);
-    let time = humantime::format_rfc3339_millis(std::time::UNIX_EPOCH + since_epoch);
-    time.to_string().replace([':', '.'], "-")
 }
 
 /// The automatic backups that no point in time from `from_ms` on needs. `done` is ordered by age,

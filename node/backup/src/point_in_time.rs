@@ -25,9 +25,9 @@ use futures_util::{StreamExt as _, stream};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use crate::base_backup::name_of;
 use crate::chain::CheckpointId;
 use crate::copier::{Copier, SegmentSource, Source, last_erasure};
-use crate::log_archiver::name_of;
 use crate::replay::Replay;
 use crate::restorer::fetch_state;
 use crate::target_time::Search;

@@ -1,4 +1,5 @@
-//! Requests to compact the segments of a shard now, so that erased messages leave the object store.
+//! Requests to compact segments of a shard, so that deleted messages leave the object store. They come
+//! from the pass over all segments, and from erasures of users.
 //!
 //! A *segment* is a file with old messages, and never changes. To *compact* it means to write its
 //! remaining messages to a new one. That takes longer than a call may, so the caller polls.
@@ -13,9 +14,11 @@
 //! repeated call adds its request again.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use carillon_core::ShardId;
+use carillon_routing::query::Compaction;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -27,50 +30,46 @@ const REQUESTS_MAX: usize = 4_096;
 /// How long a call waits for its request to be done.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Requests to compact all segments with deleted messages now, by shard and request number. When a
-/// request is done: the number of segments that could not be compacted because they are damaged.
+#[derive(Clone, Copy)]
+enum RequestState {
+    Pending(Compaction),
+    /// With the number of segments that could not be compacted because they are damaged.
+    Done(u32),
+}
+
+/// The requests for compactions, by shard and request number.
 #[derive(Default)]
 pub struct CompactionRequests {
-    /// `None` while a request is pending.
-    results: Mutex<BTreeMap<(ShardId, u64), Option<u32>>>,
+    results: Mutex<BTreeMap<(ShardId, u64), RequestState>>,
     is_new: Notify,
     is_done: Notify,
 }
 
 impl CompactionRequests {
-    /// Returns the result of a request that is done. Otherwise adds the request, and wakes the job.
-    fn request_one(&self, shard: ShardId, request: u64) -> Option<u32> {
+    fn add(&self, shard: ShardId, request: u64, compaction: Compaction) {
         let mut results = self.results.lock();
-        if let Some(Some(damaged)) = results.get(&(shard, request)) {
-            return Some(*damaged);
-        }
         if results.len() >= REQUESTS_MAX {
             // Nothing else removes results. Clearing loses no request, because the callers repeat
             // theirs. At worst a shard is checked once more.
             results.clear();
         }
-        results.insert((shard, request), None);
-        self.is_new.notify_one();
-        None
+        // A repeated call does not wake the job, which retries a failed request at its next scan.
+        if let Entry::Vacant(entry) = results.entry((shard, request)) {
+            entry.insert(RequestState::Pending(compaction));
+            self.is_new.notify_one();
+        }
     }
 
-    async fn request_and_wait(&self, shard: ShardId, request: u64) -> Option<u32> {
+    async fn wait_until_done(&self, shard: ShardId, request: u64) -> Option<u32> {
         let deadline = Instant::now() + WAIT_MAX;
-
-        // Each `notified` is created before the result is read, so no completion is missed.
-        let mut done = self.is_done.notified();
-        let mut damaged = self.request_one(shard, request);
-        while damaged.is_none() {
+        loop {
+            // Create this before the result is read, so that no completion is missed.
+            let done = self.is_done.notified();
+            if let Some(RequestState::Done(damaged)) = self.results.lock().get(&(shard, request)) {
+                return Some(*damaged);
+            }
             timeout_at(deadline, done).await.ok()?;
-            done = self.is_done.notified();
-            damaged = self
-                .results
-                .lock()
-                .get(&(shard, request))
-                .copied()
-                .flatten();
         }
-        damaged
     }
 
     /// Waits for a request that was added since the last call. Cancel-safe.
@@ -78,32 +77,37 @@ impl CompactionRequests {
         self.is_new.notified().await;
     }
 
-    /// The pending requests for a shard.
-    pub fn waiting(&self, shard: ShardId) -> Vec<u64> {
+    /// The pending requests for a shard, with their numbers.
+    pub fn waiting(&self, shard: ShardId) -> Vec<(u64, Compaction)> {
         let results = self.results.lock();
         let of_shard = results.range((shard, 0)..=(shard, u64::MAX));
-        let waiting = of_shard.filter(|(_, done)| done.is_none());
-        waiting.map(|((_, request), _)| *request).collect()
+        let waiting = of_shard.filter_map(|((_, request), state)| match state {
+            RequestState::Pending(compaction) => Some((*request, *compaction)),
+            RequestState::Done(_) => None,
+        });
+        waiting.collect()
     }
 
-    /// Completes requests for a shard. `damaged` is the number of segments that could not be
-    /// compacted. `requests` must be what `waiting` returned before the compaction began: a later
-    /// request may concern messages that it has missed.
-    pub fn done(&self, shard: ShardId, requests: &[u64], damaged: u32) {
-        let mut results = self.results.lock();
-        for request in requests {
-            results.insert((shard, *request), Some(damaged));
-        }
+    /// Completes a request. `damaged` is the number of segments that could not be compacted.
+    pub fn done(&self, shard: ShardId, request: u64, damaged: u32) {
+        let done = RequestState::Done(damaged);
+        self.results.lock().insert((shard, request), done);
         self.is_done.notify_waiters();
     }
 }
 
 impl ColdTier {
-    /// Requests the compaction of all segments of a shard with deleted messages. Returns the number
-    /// of damaged segments that still have such messages; `None` if it is not done within a second.
-    /// The caller then repeats the call with the same number.
-    pub async fn request_compaction(&self, shard: ShardId, request: u64) -> Option<u32> {
+    /// Requests a compaction of a shard's segments. Returns the number of damaged segments that still have
+    /// deleted messages; `None` if it is not done within a second. The caller then repeats the call with the
+    /// same number.
+    pub async fn request_compaction(
+        &self,
+        shard: ShardId,
+        request: u64,
+        compaction: Compaction,
+    ) -> Option<u32> {
         let requests = &self.compaction_requests;
-        requests.request_and_wait(shard, request).await
+        requests.add(shard, request, compaction);
+        requests.wait_until_done(shard, request).await
     }
 }

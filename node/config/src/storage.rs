@@ -98,9 +98,8 @@ pub struct StoreConfig {
     /// Pause between two scrubs, which read the log and the state to find damage. Default: 24h.
     #[serde(with = "humantime_serde")]
     pub scrub_interval: Duration,
-    /// Rate at which a scrub reads, in bytes per second before compression. Default: 8388608.
-    ///
-    /// For tests only.
+    /// Rate at which each pass over the data reads, such as the scrub, in bytes per second before
+    /// compression. Default: 8388608.
     pub scrub_bytes_per_s: NonZeroU64,
 }
 

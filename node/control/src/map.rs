@@ -24,6 +24,7 @@
 //! - `rules`: the placement rules.
 //! - `stores`: the stores of the cold tier and of uploaded files.
 //! - `ownership`: detects a copy of the cluster that uses the same stores.
+//! - `passes`: the progress of background work that reads all data.
 //! - `filters`: the copy of the content filters.
 //! - `ledger`: the erasures and bans since a backup, which a restore applies again.
 //! - `canary`: the node that chosen clients connect to.
@@ -44,6 +45,7 @@ mod ledger;
 mod merges;
 mod moves;
 mod ownership;
+mod passes;
 mod recovery;
 mod registry;
 mod reply;
@@ -84,6 +86,7 @@ pub use self::ownership::{
     Contest, DeletionBlocked, FoundCheckpoint, Marker, Ownership, OwnershipChange,
     ReservedCheckpoint, UpdateOwnership, Verdict,
 };
+pub use self::passes::{PASS_POSITION_BYTES_MAX, PassKind, PassProgress, RecordPass, RunningPass};
 pub use self::recovery::{AdvanceReferenceRebuild, Recovery};
 pub use self::registry::{
     DrainPurpose, DrainStart, JOIN_TOKEN_BYTES_MAX, JoinToken, NODE_TEXT_BYTES_MAX, NodeState,

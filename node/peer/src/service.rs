@@ -67,7 +67,7 @@ use crate::{LinkKind, Peers, replacement};
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the meta group's decision about a new node.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout of a checksum, which reads the whole shard.
+/// How long a request for a checksum waits for its log entry.
 const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Converts the result of a merge step into a response. Only a superseded step can never succeed,
@@ -334,17 +334,29 @@ impl PeerService {
         Ok(self.node.status())
     }
 
-    /// Waits for the checksum that the replica computes for the log entry with this nonce.
+    /// Computes a checksum of the state that the replica had at the log entry with this nonce.
     async fn checksum(&self, request: ChecksumRequest) -> Result<ChecksumResponse, Status> {
-        let ChecksumRequest { shard_id, nonce } = request;
-        let replica = self.replica(shard_id)?;
-        let result = tokio::time::timeout(CHECKSUM_TIMEOUT, replica.checksums().wait(nonce))
+        let replica = self.replica(request.shard_id)?;
+        let pinned = replica.checksums().take(request.nonce);
+        let (log_index, snapshot) = tokio::time::timeout(CHECKSUM_TIMEOUT, pinned)
             .await
-            .map_err(|_| Status::deadline_exceeded("the checksum was not computed in time"))?
+            .map_err(|_| Status::deadline_exceeded("the checksum was not requested in time"))?
             .map_err(|error| Status::aborted(error.to_string()))?;
-        let checksum = result.checksum.map_err(Status::internal)?;
+
+        let last_slot = Some(snapshot.slots().last.0.into());
+        let bytes_max = match request.bytes_max {
+            0 => u64::MAX,
+            bytes_max => bytes_max,
+        };
+        let compute = move || snapshot.checksum_from(&request.from_key, bytes_max);
+        let (checksum, next_key) = tokio::task::spawn_blocking(compute)
+            .await
+            .map_err(|error| Status::internal(error.to_string()))?
+            .map_err(|error| Status::internal(error.to_string()))?;
         Ok(ChecksumResponse {
-            log_index: result.index,
+            log_index,
+            next_key: next_key.unwrap_or_default().into(),
+            last_slot,
             checksum: Some(ReplicaChecksum {
                 node_id: self.peers.cluster.me().0,
                 checksum: format!("{:032x}", checksum.xxh3_128),

@@ -643,6 +643,13 @@ queries! {
             slots: SlotRange,
             user: UserId,
         } -> Vec<MediaId>;
+
+        /// Like [`RewriteSegments`], for a part of that work.
+        172 CompactSegments(slots) {
+            slots: SlotRange,
+            request: u64,
+            compaction: Compaction,
+        } -> Option<u32>;
     }
 }
 

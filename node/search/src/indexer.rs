@@ -8,11 +8,11 @@
 //!   The indexer reads these conversations forward from their first new entry.
 //! - After a start, or when too many changes were recorded, the shard's activity index names the changed
 //!   conversations. The indexer reads each backward from its end to the watermark.
-//! - It reads a new shard completely, including its messages in the cold tier.
+//! - A new shard is caught up at once. Its old messages, the *history*, follow in later passes.
 //!
-//! The indexer skips lost segments, which leaves a *gap* in their slots. It reads these slots again once the
-//! segments are repaired or abandoned. After a change of the index's definition it also reads old messages
-//! again ([`reindex`]).
+//! The indexer skips lost segments, which leaves a *gap* in their slots. It reads their history again once
+//! the segments are repaired or abandoned. After a change of the index's definition it also reads old
+//! messages again. [`old_messages`] does all this reading.
 //!
 //! A *slot* is a hash value of conversation ids, and a shard has a range of them. The *activity
 //! index* lists a slot's conversations by the time of their last change. The *cold tier* is the
@@ -25,7 +25,7 @@
 //!
 //! Owner of the state: the index's writer and its watermark, which change together.
 
-mod reindex;
+mod old_messages;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -111,10 +111,10 @@ pub(super) struct Indexer {
     watermark: IndexWatermark,
     /// The parts of the index's definition.
     parts: Vec<Part>,
-    /// When and why the reindexing has failed, until it is retried.
-    reindex_failure: Option<(Instant, String)>,
-    /// The last pass had no time for the rest of the reindexing.
-    is_reindexing: bool,
+    /// When and why reading old messages has failed, until it is retried.
+    old_messages_failure: Option<(Instant, String)>,
+    /// The last pass had no time for the rest of the old messages.
+    has_more_old_messages: bool,
     /// The shards whose changes have all been recorded since the last pass. Other shards may have
     /// unrecorded changes, for example from before the start.
     caught_up: BTreeMap<ShardId, ShardPosition>,
@@ -183,8 +183,8 @@ impl Indexer {
             watermark: committed_watermark(&opened.writer)?,
             writer: opened.writer,
             parts: options.definition.parts(),
-            reindex_failure: None,
-            is_reindexing: false,
+            old_messages_failure: None,
+            has_more_old_messages: false,
             caught_up: BTreeMap::new(),
             backlog: Backlog::default(),
             documents: Vec::new(),
@@ -211,7 +211,8 @@ impl Indexer {
             gaps: self.watermark.gaps.keys().copied().collect(),
             coverage,
             slots: self.watermark.slots(),
-            reindex_error: self.reindex_failure.clone().map(|(_, error)| error),
+            history: self.watermark.history.clone(),
+            error: self.old_messages_failure.clone().map(|(_, error)| error),
         };
     }
 
@@ -227,7 +228,7 @@ impl Indexer {
             });
             // After a failure the erasures are dropped, which gives their callers an error.
             let idle = match passed.and_then(|()| self.erase(erasures)) {
-                Ok(()) if self.is_reindexing => Duration::ZERO,
+                Ok(()) if self.has_more_old_messages => Duration::ZERO,
                 Ok(()) if self.backlog.waits_since().is_some() => Duration::ZERO,
                 Ok(()) => CHECK_INTERVAL,
                 Err(error) => {
@@ -348,8 +349,8 @@ impl Indexer {
             }
         }
 
-        self.fill_gaps(&readers, runtime)?;
-        self.is_reindexing = self.reindex(&readers, runtime)?;
+        self.reopen_repaired_gaps();
+        self.has_more_old_messages = self.index_old_messages(&readers, runtime)?;
         self.remove_moved_slots(&here)?;
 
         if self.is_dirty {
@@ -362,48 +363,19 @@ impl Indexer {
         Ok(())
     }
 
-    /// Reads slots again whose lost segments were repaired or abandoned. Leaves the rest to the
-    /// next pass after [`COMMIT_INTERVAL`], so that new messages do not wait for all of them.
-    fn fill_gaps(&mut self, readers: &[ShardReader], runtime: &Handle) -> anyhow::Result<()> {
-        // Without a cold tier there are no gaps. While its reads fail, an attempt would fail the
-        // whole pass.
+    /// Has the history of slots read again whose lost segments were repaired or abandoned. That finds
+    /// the segments that are still lost.
+    fn reopen_repaired_gaps(&mut self) {
+        // Without a cold tier there are no gaps. While its reads fail, the list may be outdated.
         let lost = match &self.sources.cold {
             Some(cold) if !cold.has_read_failed() => cold.lost_segments(),
-            _ => return Ok(()),
+            _ => return,
         };
-        let began = Instant::now();
         for slot in self.watermark.repaired_slots(&lost) {
-            let has_slot = |reader: &&ShardReader| {
-                self.caught_up.contains_key(&reader.id()) && reader.slots().contains(slot)
-            };
-            let Some(reader) = readers.iter().find(has_slot) else {
-                continue;
-            };
-            let snapshot = reader.snapshot()?;
-            if snapshot.applied().is_none() || !snapshot.slots().contains(slot) {
-                continue;
-            }
-            let only = SlotRange {
-                first: slot,
-                last: slot,
-            };
-            // The read adds the segments that are still lost. If it fails, the old gap is put back.
-            let gap = self.watermark.gaps.remove_entry(&slot);
-            // A change of a repaired message may have loaded its range back into the state.
-            let read = self
-                .index_cold_tier(snapshot.reader(), only, runtime)
-                .and_then(|()| self.index_conversations(snapshot.reader(), only, None, runtime));
-            if read.is_err() {
-                self.watermark.gaps.extend(gap);
-            }
-            read?;
-            self.write_documents()?;
+            self.watermark.gaps.remove(&slot);
+            self.watermark.history.add(slot);
             self.is_dirty = true;
-            if began.elapsed() > COMMIT_INTERVAL {
-                break;
-            }
         }
-        Ok(())
     }
 
     /// Indexes the new entries of a shard. `last` is its position at the last pass, if all changes
@@ -421,14 +393,14 @@ impl Indexer {
         let complete_at = match (self.watermark.of(slots), last) {
             (None, _) => {
                 tracing::info!(shard = snapshot.id().0, "adding shard to search index");
-                // The cold tier may fail, so it is read first.
-                self.index_cold_tier(reader, slots, runtime)?;
-                self.index_conversations(reader, slots, None, runtime)?;
+                for slot in read::used_slots(reader, slots, slots.first) {
+                    self.watermark.history.add(slot);
+                }
                 self.is_dirty = true;
                 snapshot.clock().last_ms
             }
             (Some(since), None) => {
-                self.index_conversations(reader, slots, Some(since), runtime)?;
+                self.index_conversations(reader, slots, since, runtime)?;
                 snapshot.clock().last_ms
             }
             (Some(_), Some(last)) => {
@@ -456,20 +428,20 @@ impl Indexer {
         Ok(())
     }
 
-    /// Reads the entries that are not older than `since`, or without it all entries in the state.
+    /// Reads the entries that are not older than `since`.
     fn index_conversations(
         &mut self,
         reader: &ShardReader,
         slots: SlotRange,
-        since: Option<TimestampMs>,
+        since: TimestampMs,
         runtime: &Handle,
     ) -> anyhow::Result<()> {
-        let (from, mut after) = (since.unwrap_or_default(), None);
+        let mut after = None;
         loop {
             let limit = CONVERSATIONS_TOGETHER;
-            let page = read::active_conversations(reader, slots, from, after.as_ref(), limit);
+            let page = read::active_conversations(reader, slots, since, after.as_ref(), limit);
             for (conversation, head) in &page.items {
-                if head.last_message_id.at() >= from {
+                if head.last_message_id.at() >= since {
                     self.index_conversation(reader, conversation, since, runtime)?;
                 }
             }
@@ -480,18 +452,17 @@ impl Indexer {
         }
     }
 
-    /// Reads a conversation backward: entries not older than `since`, or without it all entries in
-    /// the state.
+    /// Reads a conversation backward, while its entries are not older than `since`.
     fn index_conversation(
         &mut self,
         reader: &ShardReader,
         conversation: &ConversationId,
-        since: Option<TimestampMs>,
+        since: TimestampMs,
         runtime: &Handle,
     ) -> anyhow::Result<()> {
         let has_new = Cell::new(false);
         let is_new = |record: &MessageRecord| {
-            let is_new = since.is_none_or(|since| record.message_id.at() >= since);
+            let is_new = record.message_id.at() >= since;
             has_new.set(has_new.get() || is_new);
             is_new
         };
@@ -505,8 +476,7 @@ impl Indexer {
             &is_new,
             runtime,
         )?;
-        // For a new shard, the cold tier has been read before.
-        if has_new.get() && since.is_some() {
+        if has_new.get() {
             self.index_offloaded(reader, conversation, known.next(), runtime)?;
         }
         Ok(())
@@ -650,25 +620,6 @@ impl Indexer {
             }
         }
         Ok(end)
-    }
-
-    /// Reads all messages of a shard that are in the cold tier.
-    fn index_cold_tier(
-        &mut self,
-        reader: &ShardReader,
-        slots: SlotRange,
-        runtime: &Handle,
-    ) -> anyhow::Result<()> {
-        for slot in read::used_slots(reader, slots, slots.first) {
-            let only = SlotRange {
-                first: slot,
-                last: slot,
-            };
-            let mut ranges: Vec<OffloadedRange> = Vec::new();
-            read::each_offloaded(reader, only, &mut |range, _| ranges.push(range));
-            self.index_ranges(ranges, runtime)?;
-        }
-        Ok(())
     }
 
     fn index_ranges(

@@ -8,7 +8,8 @@
 //! A *slot* is a hash value of conversation ids, and a shard has a range of them. The index's
 //! *definition* consists of *parts*: each declared attribute, and the word forms of each language.
 //! After a new part, the indexer *reindexes* old messages, and until then their slots *lack* it. A
-//! slot has a *gap* if a file of the cold tier with its old messages is lost.
+//! slot has a *gap* if a file of the cold tier with its old messages is lost. The old messages of a
+//! new replica are its *history*, which the indexer reads in the background.
 //!
 //! Owner of the state: the directory `search/` of the data directory. If it is lost, the node
 //! rebuilds it.
@@ -19,6 +20,7 @@ mod changes;
 mod coverage;
 mod document;
 mod fair_queue;
+mod history;
 mod indexer;
 mod names;
 mod query;
@@ -47,6 +49,7 @@ use crate::coverage::Coverage;
 pub use crate::document::text_of;
 use crate::fair_queue::Places;
 pub use crate::fair_queue::{SearchPlace, SearchQueueFull};
+use crate::history::History;
 pub use crate::names::check_name_query;
 pub use crate::query::{parse_query, search_query};
 use carillon_cold::ColdTier;
@@ -83,7 +86,26 @@ struct Progress {
     coverage: Coverage,
     /// The slots in the index.
     slots: BTreeSet<Slot>,
-    reindex_error: Option<String>,
+    history: History,
+    /// Why reading old messages has failed.
+    error: Option<String>,
+}
+
+impl Progress {
+    /// The share of the slots that are reindexed, from 0 to 99; none without a reindexing.
+    fn reindexed_percent(&self) -> Option<u8> {
+        let (remaining, slots) = (self.coverage.lacking_slots().len(), self.slots.len());
+        (remaining > 0).then(|| (100 * slots.saturating_sub(remaining) / slots.max(1)) as u8)
+    }
+}
+
+/// The progress of reading old messages: for a new replica, or for a changed definition.
+#[derive(Debug, Clone)]
+pub struct OldMessages {
+    /// How much is done, from 0 to 99; none if nothing is left.
+    pub percent: Option<u8>,
+    /// Why the last attempt has failed.
+    pub error: Option<String>,
 }
 
 /// The progress of reading old messages again for a changed definition of the index.
@@ -92,7 +114,7 @@ pub struct Reindexing {
     /// What the old messages lack, such as `attribute price as number`.
     pub parts: Vec<String>,
     /// The share of the node's slots that is done, from 0 to 99.
-    pub percent: usize,
+    pub percent: u8,
     /// The number of timeline entries that were read since the node's start.
     pub entries: u64,
     /// Why the last attempt has failed.
@@ -210,7 +232,9 @@ impl Search {
 
     /// Whether the index has read all these slots. After a restore or a move, that takes a while.
     pub fn has_indexed(&self, slots: &BTreeSet<Slot>) -> bool {
-        slots.is_subset(&self.progress.lock().slots)
+        let progress = self.progress.lock();
+        let lacks_history = slots.iter().any(|slot| progress.history.lacks(*slot));
+        slots.is_subset(&progress.slots) && !lacks_history
     }
 
     /// An attribute of the query that the index cannot answer for in the searched slots: this node
@@ -240,14 +264,21 @@ impl Search {
     /// The progress of the reindexing, while there is one.
     pub fn reindexing(&self) -> Option<Reindexing> {
         let progress = self.progress.lock();
-        let remaining = progress.coverage.lacking_slots().len();
-        let slots = progress.slots.len();
-        (remaining > 0).then(|| Reindexing {
+        Some(Reindexing {
+            percent: progress.reindexed_percent()?,
             parts: progress.coverage.lacking_parts(),
-            percent: 100 * slots.saturating_sub(remaining) / slots.max(1),
             entries: self.metrics.reindex_entries.get(),
-            error: progress.reindex_error.clone(),
+            error: progress.error.clone(),
         })
+    }
+
+    /// The progress of reading old messages. The history of new replicas comes before a reindexing.
+    pub fn old_messages(&self) -> OldMessages {
+        let progress = self.progress.lock();
+        OldMessages {
+            percent: (progress.history.percent()).or_else(|| progress.reindexed_percent()),
+            error: progress.error.clone(),
+        }
     }
 
     /// Whether the index is open. After a crash, opening it may take a while.

@@ -17,6 +17,7 @@ use carillon_core::tiers::SegmentId;
 use carillon_core::{Slot, SlotRange, TimestampMs};
 
 use crate::coverage::Coverage;
+use crate::history::History;
 
 /// Maximum number of segments that a gap names. Reading its slot again finds the others.
 const GAP_SEGMENTS_MAX: usize = 8;
@@ -30,6 +31,8 @@ pub(super) struct IndexWatermark {
     pub gaps: BTreeMap<Slot, Vec<SegmentId>>,
     /// The progress of reading old messages again after a change of the index's definition.
     pub coverage: Coverage,
+    /// The slots whose old messages were never read.
+    pub history: History,
 }
 
 /// Successive slots with the same time.
@@ -46,6 +49,10 @@ struct WatermarkRecord {
     runs: Vec<SlotRun>,
     gaps: BTreeMap<Slot, Vec<SegmentId>>,
     coverage: Coverage,
+    /// Release 0.4 cannot decode a record with this field. So after a rollback it reads all shards
+    /// again, and does not take a partial index as complete.
+    #[codec(default)]
+    history: History,
 }
 
 impl Record for WatermarkRecord {
@@ -58,6 +65,7 @@ impl Default for IndexWatermark {
             times: vec![None; SLOTS.into()],
             gaps: BTreeMap::new(),
             coverage: Coverage::default(),
+            history: History::default(),
         }
     }
 }
@@ -70,13 +78,14 @@ impl IndexWatermark {
         all.min().flatten()
     }
 
-    /// Sets the time of these slots. With `None` they leave the index, and so do their gaps.
+    /// Sets the time of these slots. With `None` they leave the index, with their gaps and history.
     pub fn set(&mut self, slots: SlotRange, through: Option<TimestampMs>) {
         for slot in slots.slots() {
             self.times[usize::from(slot.0)] = through;
         }
         if through.is_none() {
             self.gaps.retain(|slot, _| !slots.contains(*slot));
+            slots.slots().for_each(|slot| self.history.remove(slot));
         }
     }
 
@@ -113,12 +122,11 @@ impl IndexWatermark {
             slots: run.len() as u16,
             through: run[0],
         });
-        let (runs, gaps) = (runs.collect(), self.gaps.clone());
-        let coverage = self.coverage.clone();
         WatermarkRecord {
-            runs,
-            gaps,
-            coverage,
+            runs: runs.collect(),
+            gaps: self.gaps.clone(),
+            coverage: self.coverage.clone(),
+            history: self.history.clone(),
         }
         .encoded()
     }
@@ -129,6 +137,7 @@ impl IndexWatermark {
             runs,
             gaps,
             coverage,
+            history,
         } = WatermarkRecord::decode_slice(bytes).ok()?;
         let mut all = Vec::new();
         for SlotRun { slots, through } in runs {
@@ -138,6 +147,7 @@ impl IndexWatermark {
             times: all,
             gaps,
             coverage,
+            history,
         })
     }
 }

@@ -1,32 +1,33 @@
-//! Checksums of a replica's state. They are computed in the background when a `Checksum` command is
-//! applied, and kept for the callers that asked for them.
+//! Keeps a replica's state as it was at a `Checksum` command, until a caller computes its checksum.
 //!
-//! They show whether the replicas of a shard have the same state. The caller proposes the command
-//! with a random number, its *nonce*, and asks each replica for the result under that nonce. The
-//! command is in the Raft log, so all replicas hash their state at the same index.
+//! Checksums show whether the replicas of a shard have the same state. The caller proposes the
+//! command with a random number, its *nonce*. The command is in the Raft log, so all replicas pin
+//! their state at the same index. The caller then asks each replica for the checksum of a range of
+//! keys under that nonce.
+//!
+//! Owner of the state: the pinned snapshots. They are only in memory, so a restart drops them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use carillon_store::{Checksum, ShardSnapshot};
+use carillon_store::ShardSnapshot;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// Maximum number of stored results of a replica.
-/// It also limits the remembered nonces. A caller must fetch its result before this many later ones
-/// are stored. Both lists are only in memory, so a restart empties them.
-const RESULTS_MAX: usize = 16;
+/// Maximum number of pinned snapshots of a replica, and of remembered nonces.
+const REQUESTS_MAX: usize = 16;
+/// How long a snapshot waits for its caller, who asks directly after the command. A replica that
+/// replays its log has no caller, and a snapshot keeps deleted data on the disk.
+const PIN_TIME: Duration = Duration::from_secs(15);
 
-/// The result of a checksum request, and the log index at which it holds.
-#[derive(Debug, Clone)]
-pub struct ChecksumResult {
-    /// The number of the request.
-    pub nonce: u64,
-    /// The index of the log entry that requested the checksum.
-    pub index: u64,
-    /// The checksum, or why it could not be computed.
-    pub checksum: Result<Checksum, String>,
+/// The state at a request for a checksum.
+struct Pinned {
+    nonce: u64,
+    /// The index of the request's log entry.
+    index: u64,
+    snapshot: ShardSnapshot,
 }
 
 /// The entry that requests the checksum may never be applied here: the replica got a snapshot
@@ -37,9 +38,9 @@ pub struct ChecksumResult {
 )]
 pub struct ChecksumSkipped;
 
-/// The checksum results of one replica.
+/// The requests for checksums of one replica.
 pub struct Checksums {
-    results: Mutex<VecDeque<ChecksumResult>>,
+    pinned: Mutex<VecDeque<Pinned>>,
     /// The nonces of the most recent requests.
     requested: Mutex<VecDeque<u64>>,
     /// Counts the calls of `skip_waiting`. A waiting call ends when this number changes.
@@ -51,7 +52,7 @@ pub struct Checksums {
 impl Default for Checksums {
     fn default() -> Self {
         Self {
-            results: Mutex::new(VecDeque::new()),
+            pinned: Mutex::new(VecDeque::new()),
             requested: Mutex::new(VecDeque::new()),
             skipped: AtomicU64::new(0),
             changed: watch::Sender::new(0),
@@ -70,56 +71,54 @@ impl Checksums {
             return false;
         }
         requested.push_back(nonce);
-        if requested.len() > RESULTS_MAX {
+        if requested.len() > REQUESTS_MAX {
             requested.pop_front();
         }
         true
     }
 
-    /// Computes a checksum on a blocking thread, and stores the result.
-    pub fn compute(self: &Arc<Self>, nonce: u64, index: u64, snapshot: ShardSnapshot) {
-        let me = self.clone();
-        tokio::task::spawn_blocking(move || {
-            let checksum = snapshot.checksum().map_err(|error| error.to_string());
-            let mut results = me.results.lock();
-            results.push_back(ChecksumResult {
-                nonce,
-                index,
-                checksum,
-            });
-            if results.len() > RESULTS_MAX {
-                results.pop_front();
-            }
-            drop(results);
-            me.changed.send_modify(|count| *count += 1);
+    /// Keeps the state at the log entry of a request for [`Self::take`].
+    pub fn pin(self: &Arc<Self>, nonce: u64, index: u64, snapshot: ShardSnapshot) {
+        let mut pinned = self.pinned.lock();
+        pinned.push_back(Pinned {
+            nonce,
+            index,
+            snapshot,
+        });
+        if pinned.len() > REQUESTS_MAX {
+            pinned.pop_front();
+        }
+        drop(pinned);
+        self.changed.send_modify(|count| *count += 1);
+
+        let me = Arc::downgrade(self);
+        tokio::spawn(async move {
+            tokio::time::sleep(PIN_TIME).await;
+            me.upgrade().and_then(|me| me.remove(nonce));
         });
     }
 
-    /// Ends all waiting calls, because a snapshot was installed or the replica stops. Their entries
-    /// may never be applied.
+    /// Drops the snapshots and ends all waiting calls, because a snapshot was installed or the replica
+    /// stops. Their entries may never be applied.
     pub fn skip_waiting(&self) {
+        self.pinned.lock().clear();
         self.skipped.fetch_add(1, Ordering::AcqRel);
         self.changed.send_modify(|count| *count += 1);
     }
 
-    /// Waits for the result of a request. The caller needs a timeout, because an unknown or evicted
-    /// nonce never gets a result.
+    /// Waits for the log entry of a request. Returns its index, and the state at it. The caller needs a
+    /// timeout, because an unknown or dropped nonce never gets an answer.
     ///
     /// # Errors
     /// [`ChecksumSkipped`].
-    pub async fn wait(&self, nonce: u64) -> Result<ChecksumResult, ChecksumSkipped> {
-        // Subscribe before the checks, so that no result is missed in between.
+    pub async fn take(&self, nonce: u64) -> Result<(u64, ShardSnapshot), ChecksumSkipped> {
+        // Subscribe before the checks, so that no entry is missed in between.
         let mut changed = self.changed.subscribe();
         let skipped = self.skipped.load(Ordering::Acquire);
         loop {
             changed.borrow_and_update();
-            if let Some(result) = self
-                .results
-                .lock()
-                .iter()
-                .find(|result| result.nonce == nonce)
-            {
-                return Ok(result.clone());
+            if let Some(pinned) = self.remove(nonce) {
+                return Ok((pinned.index, pinned.snapshot));
             }
             if self.skipped.load(Ordering::Acquire) != skipped {
                 return Err(ChecksumSkipped);
@@ -129,6 +128,12 @@ impl Checksums {
                 std::future::pending::<()>().await;
             }
         }
+    }
+
+    fn remove(&self, nonce: u64) -> Option<Pinned> {
+        let mut pinned = self.pinned.lock();
+        let at = pinned.iter().position(|pinned| pinned.nonce == nonce)?;
+        pinned.remove(at)
     }
 }
 
@@ -141,7 +146,7 @@ mod tests {
         let checksums = Checksums::default();
         assert!(checksums.is_first(7));
         assert!(!checksums.is_first(7));
-        for other in 100..100 + RESULTS_MAX as u64 {
+        for other in 100..100 + REQUESTS_MAX as u64 {
             assert!(checksums.is_first(other));
         }
         assert!(
@@ -155,7 +160,7 @@ mod tests {
         let checksums = Arc::new(Checksums::default());
         let waits = tokio::spawn({
             let checksums = checksums.clone();
-            async move { checksums.wait(7).await }
+            async move { checksums.take(7).await }
         });
         while checksums.changed.receiver_count() == 0 {
             tokio::task::yield_now().await;

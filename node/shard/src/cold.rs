@@ -20,7 +20,7 @@ use carillon_core::command::Rehydrate;
 use carillon_core::read::{self, RehydratedRanges, TieredView, offloaded_range_at};
 use carillon_core::{CommandError, ConversationId, Seq};
 use carillon_routing::operation::{AttemptError, OperationError};
-use carillon_routing::query::{self, Answer, AnswerKind, Query, Topic};
+use carillon_routing::query::{self, Answer, AnswerKind, Compaction, Query, Topic};
 use carillon_store::{Interruption, contain};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -258,22 +258,25 @@ impl Replica {
         }
     }
 
-    /// Requests the compaction of segments with deleted messages. The answer says whether it was
-    /// done within a short wait. If not, the caller asks again with the same number `request`.
+    /// Requests a compaction of segments. Returns the number of damaged ones, if it was done within a
+    /// short wait. If not, the caller asks again with the same number `request`.
     pub(super) async fn request_compaction(
         &self,
         query: &Query,
         request: u64,
-    ) -> Result<Answer, AttemptError> {
+        compaction: Compaction,
+    ) -> Result<Option<u32>, AttemptError> {
         if !query.is_within(self.reader.slots()) {
             return Err(AttemptError::Moved);
         }
-        let damaged = match &self.services.cold {
-            Some(cold) => cold.request_compaction(self.shard, request).await,
+        Ok(match &self.services.cold {
+            Some(cold) => {
+                cold.request_compaction(self.shard, request, compaction)
+                    .await
+            }
             // Without a cold tier the work is done at once, with no damaged segments.
             None => Some(0),
-        };
-        Ok(Answer::of(AnswerKind::RewriteSegments(damaged)))
+        })
     }
 
     /// Offloads the old messages of a conversation.

@@ -593,7 +593,7 @@ impl Machine for ShardMachine {
             && self.shared.checksums.is_first(nonce)
         {
             match self.state.snapshot() {
-                Ok(snapshot) => self.shared.checksums.compute(nonce, index, snapshot),
+                Ok(snapshot) => self.shared.checksums.pin(nonce, index, snapshot),
                 Err(error) => fatal(self.shard, "snapshot for a checksum", &error),
             }
         }

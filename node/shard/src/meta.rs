@@ -242,11 +242,13 @@ impl Machine for MetaMachine {
 }
 
 fn apply_and_log(state: &mut MetaState, command: MetaCommand) -> Reply {
-    // The log archive needs one of these for each of its frequent checkpoints, so they are not
-    // logged.
+    // The frequent checkpoints of the log archive and the steps of passes need these, so they are
+    // not logged.
     let is_logged = !matches!(
         command,
-        MetaCommand::UpdateStandby(_) | MetaCommand::UpdateOwnership(_)
+        MetaCommand::UpdateStandby(_)
+            | MetaCommand::UpdateOwnership(_)
+            | MetaCommand::RecordPass(_)
     );
     let reply = apply_meta(state, command);
     if is_logged {

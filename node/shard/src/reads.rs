@@ -24,7 +24,7 @@ use crate::{READ_INDEX_TIMEOUT, Replica};
 use carillon_routing::frames::QUERIES_LIMIT;
 use carillon_routing::local::RequestSource;
 use carillon_routing::operation::{AttemptError, Response};
-use carillon_routing::query::{Answer, AnswerKind, Query};
+use carillon_routing::query::{Answer, AnswerKind, Compaction, Query};
 
 /// Maximum size of the queries that wait or run on this node, in bytes. A router limits only those
 /// whose callers still wait.
@@ -152,7 +152,12 @@ impl Replica {
             Query::Rehydrate(query) => return self.rehydrate(query).await,
             Query::Offload(query) => return self.offload(query.conversation.clone()).await,
             Query::RewriteSegments(request) => {
-                return self.request_compaction(&query, request.request).await;
+                let damaged = self.request_compaction(&query, request.request, Compaction::All);
+                return Ok(Answer::of(AnswerKind::RewriteSegments(damaged.await?)));
+            }
+            Query::CompactSegments(request) => {
+                let damaged = self.request_compaction(&query, request.request, request.compaction);
+                return Ok(Answer::of(AnswerKind::CompactSegments(damaged.await?)));
             }
             Query::Search(query) => return self.search(query, None).await,
             Query::SearchPosts(query) => {

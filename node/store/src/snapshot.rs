@@ -153,10 +153,23 @@ impl ShardSnapshot {
     /// # Errors
     /// [`StoreError::BadBlock`].
     pub fn checksum(&self) -> Result<Checksum, StoreError> {
+        Ok(self.checksum_from(&[], u64::MAX)?.0)
+    }
+
+    /// Returns the checksum of the keys from `from` on, until they have `bytes_max` bytes. Also returns
+    /// the next key, unless the shard ends. So equal states return the same key.
+    ///
+    /// # Errors
+    /// [`StoreError::BadBlock`].
+    pub fn checksum_from(
+        &self,
+        from: &[u8],
+        bytes_max: u64,
+    ) -> Result<(Checksum, Option<Vec<u8>>), StoreError> {
         let mut hash = Xxh3::new();
         let mut keys = 0;
         let mut bytes = 0;
-        self.each(&mut |key, value| {
+        let next_key = self.each_from(from, &mut |key, value| {
             // With the lengths, different keys and values cannot give the same stream of bytes.
             hash.update(&(key.len() as u64).to_le_bytes());
             hash.update(key);
@@ -164,16 +177,17 @@ impl ShardSnapshot {
             hash.update(value);
             keys += 1;
             bytes += (key.len() + value.len()) as u64;
-            Ok(())
+            Ok(bytes < bytes_max)
         })?;
         let mut clock = bytes::BytesMut::new();
         self.clock().encode(&mut clock);
         hash.update(&clock);
-        Ok(Checksum {
+        let checksum = Checksum {
             xxh3_128: hash.digest128(),
             keys,
             bytes,
-        })
+        };
+        Ok((checksum, next_key))
     }
 
     /// Writes the state as files of about `file_bytes_max` bytes into `dir`, which is created if it
@@ -223,6 +237,16 @@ impl ShardSnapshot {
     /// # Errors
     /// The error of `visit`, [`StoreError::BadBlock`] or [`StoreError::File`].
     pub fn each(&self, visit: &mut ScanCallback<'_>) -> Result<(), StoreError> {
+        self.each_from(&[], &mut |key, value| visit(key, value).map(|()| true))
+            .map(drop)
+    }
+
+    /// Visits the keys from `from` on, until `visit` returns false. Returns the next key, if there is one.
+    fn each_from(
+        &self,
+        from: &[u8],
+        visit: &mut impl FnMut(&[u8], &[u8]) -> Result<bool, StoreError>,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
         let engine = &self.reader.shared.engine;
         let slots = self.slots;
         let mut iterator = engine.iterate(
@@ -232,11 +256,13 @@ impl ShardSnapshot {
             // `fill_cache`: a scan of the whole shard would evict the blocks that clients need.
             false,
         );
-        iterator.seek_to_first();
-        while let Some((key, value)) = iterator.item() {
-            visit(key, value)?;
+        iterator.seek(from.max(&slots.key_start()));
+        let mut continues = true;
+        while continues && let Some((key, value)) = iterator.item() {
+            continues = visit(key, value)?;
             iterator.next();
         }
-        iterator.status().map_err(|error| engine.read_error(error))
+        let read = iterator.status().map_err(|error| engine.read_error(error));
+        read.map(|()| iterator.item().map(|(key, _)| key.to_vec()))
     }
 }

@@ -6,6 +6,7 @@
 // A node's "State" is the size of its replicas' data, without the Raft log. A table's `step` is the number of
 // rows that it shows at first, and `end` aligns a column at the end of the line.
 import { useCall } from "../api.ts";
+import { Passes } from "../cluster/passes.tsx";
 import { useKubectl, useNodes } from "../cluster/state.tsx";
 import { Disk, diskUsed } from "../cluster/tables.tsx";
 import type { GetBackupStatusResponse, GetTiersResponse, NodeStatus, ShardTiers } from "../contract/admin.ts";
@@ -31,18 +32,22 @@ const EVERY_MS = 30_000;
 export function StoragePage() {
   const backups = useCall("Admin.GetBackupStatus", {}, { live: EVERY_MS });
   const tiers = useCall("Admin.GetTiers", {}, { live: EVERY_MS });
+  const nodes = useNodes();
   return (
     <Page title="Storage">
       <Loaded query={backups} everyMs={EVERY_MS}>
         {status => <Backups status={status} />}
       </Loaded>
       <Card title="Disks">
-        <Loaded query={useNodes()}>{({ nodes }) => <Disks nodes={nodes} />}</Loaded>
+        <Loaded query={nodes}>{({ nodes }) => <Disks nodes={nodes} />}</Loaded>
       </Card>
       <Card title="Shards">
         <Loaded query={tiers} everyMs={EVERY_MS}>
           {tiers => <ShardSizes {...tiers} />}
         </Loaded>
+      </Card>
+      <Card title="Passes" about="Background work that reads all data of a node, or of the cluster.">
+        <Loaded query={nodes}>{({ nodes }) => <Passes nodes={nodes} />}</Loaded>
       </Card>
     </Page>
   );

@@ -314,6 +314,7 @@ fn commands_work(place: &Place) {
         &["admin", "events"],
         &["admin", "audit"],
         &["admin", "moves"],
+        &["admin", "passes"],
         &["admin", "rules"],
         &["admin", "settings"],
         &["admin", "settings", "--shards-min", "12", "--dry-run"],
@@ -622,6 +623,10 @@ fn node_states_can_be_changed(place: &Place) {
     assert_eq!(undone["state"], "NODE_STATE_ACTIVE");
     let moves = place.ask(&["admin", "moves"]);
     assert!(moves["moves"].is_null(), "{moves:#}");
+    let passes = place.ask(&["admin", "passes"]);
+    let is_scrub = |pass: &Value| pass["kind"] == "PASS_KIND_SCRUB" && pass["node_id"] == 2;
+    let listed = passes["passes"].as_array().expect("a list");
+    assert!(listed.iter().any(is_scrub), "{passes:#}");
     let events = place.ask(&["admin", "events"]);
     let events = events["events"].as_array().expect("a list");
     let texts: Vec<&str> = events

@@ -6,8 +6,9 @@
 //! its uploader adds references only while it is much younger. Then it must stay unreferenced for
 //! that long, because a running backup may still copy it.
 //!
-//! Owner of the state: since when segments have been unreferenced. Invariant: a segment is deleted
-//! only if it is old enough that no new reference can appear, and then no shard refers to it.
+//! Owner of the state: since when segments have been unreferenced. The node saves that, so a restart
+//! does not begin the wait again. Invariant: a segment is deleted only if it is old enough that no new
+//! reference can appear, and then no shard refers to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,16 +16,19 @@ use std::time::Duration;
 
 use carillon_api::error::Failure;
 use carillon_clock as clock;
+use carillon_control::map::PassKind;
 use carillon_core::tiers::SegmentId;
 use carillon_core::{Slot, SlotRange, TimestampMs};
 use carillon_log::failpoint;
 use carillon_objects::MetaWatch;
 use carillon_routing::query::{self, ColdTierAnswer};
 use carillon_routing::router::Router;
+use carillon_worker::{Pass, Step};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::ColdTier;
+use crate::worker::position::SegmentPosition;
 
 /// Maximum interval between searches for unreferenced segments.
 const COLLECT_INTERVAL: Duration = Duration::from_secs(60 * 60);
@@ -33,49 +37,60 @@ const COLLECTS_PER_ORPHAN_TTL: u32 = 4;
 /// Timeout for the answers of all shards.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Deletes the segments that no shard refers to.
+/// Since when segments have been unreferenced, as far as this node knows. Another leader has its own
+/// times, which only delays a deletion.
+pub type UnreferencedSince = Arc<Mutex<BTreeMap<SegmentId, TimestampMs>>>;
+
+/// The pass that deletes the segments that no shard refers to. It has one step, and needs no position:
+/// a repeated step no longer lists the deleted segments.
 pub struct SegmentCollector {
     cold: Arc<ColdTier>,
     router: Arc<Router>,
     meta: MetaWatch,
-    /// Since when segments have been unreferenced, as far as this node knows. It is only in memory:
-    /// a restart or another leader begins the wait again, which only delays a deletion.
-    unneeded: Mutex<BTreeMap<SegmentId, Instant>>,
+    unneeded: UnreferencedSince,
+}
+
+impl Pass for SegmentCollector {
+    const KIND: PassKind = PassKind::CollectSegments;
+    type Position = SegmentPosition;
+
+    fn interval(&self) -> Duration {
+        COLLECT_INTERVAL.min(self.cold.config().orphan_ttl / COLLECTS_PER_ORPHAN_TTL)
+    }
+
+    async fn step(&mut self, _: &mut SegmentPosition, _: u64) -> anyhow::Result<Step> {
+        // Only segments older than this time may be deleted. `None` while none may: for example, a
+        // copy of the cluster or the data of a lost node may still need them.
+        let through = self.meta.borrow().segments_referenced_through(clock::now());
+        if let Some(through) = through {
+            let segments = self.collect_old(through).await?;
+            if segments > 0 {
+                tracing::info!(segments, "deleted unreferenced cold tier segments");
+            }
+        }
+        Ok(Step::Finished)
+    }
 }
 
 impl SegmentCollector {
-    /// Creates the collector of a node. [`SegmentCollector::collect`] must be called regularly.
-    pub fn new(cold: Arc<ColdTier>, router: Arc<Router>, meta: MetaWatch) -> Self {
+    /// Creates the collector of a node. Its steps must run on the meta group's leader, whose `meta` is
+    /// current.
+    pub fn new(
+        cold: Arc<ColdTier>,
+        router: Arc<Router>,
+        meta: MetaWatch,
+        unneeded: UnreferencedSince,
+    ) -> Self {
         Self {
             cold,
             router,
             meta,
-            unneeded: Mutex::default(),
+            unneeded,
         }
     }
 
-    /// The interval at which [`SegmentCollector::collect`] must be called.
-    pub fn interval(&self) -> Duration {
-        COLLECT_INTERVAL.min(self.cold.config().orphan_ttl / COLLECTS_PER_ORPHAN_TTL)
-    }
-
-    /// Deletes unreferenced segments. The next call retries what failed. Their age counts until
-    /// `through`, which on a standby is earlier than now. A *standby* is a read-only copy that
-    /// replays another cluster's log. The caller skips this call while no segment may be deleted:
-    /// see `MetaState::segments_referenced_through`.
-    pub async fn collect(&self, through: TimestampMs) {
-        match self.collect_old(through).await {
-            Ok(0) => {}
-            Ok(deleted) => tracing::info!(
-                segments = deleted,
-                "deleted unreferenced cold tier segments"
-            ),
-            Err(error) => {
-                tracing::warn!(error = %format!("{error:#}"), "cannot delete unreferenced cold tier segments; will retry");
-            }
-        }
-    }
-
+    /// Deletes unreferenced segments, and returns their number. Their age counts until `through`, which
+    /// on a standby is earlier than now. A *standby* is a read-only copy that replays another cluster's log.
     async fn collect_old(&self, through: TimestampMs) -> anyhow::Result<usize> {
         let orphan_ttl = self.cold.config().orphan_ttl;
 
@@ -107,14 +122,16 @@ impl SegmentCollector {
     /// Selects the segments that have been unreferenced for long enough. A running backup may still
     /// refer to them.
     fn due(&self, unneeded: BTreeSet<SegmentId>) -> Vec<SegmentId> {
-        let orphan_ttl = self.cold.config().orphan_ttl;
+        let before = clock::ago(self.cold.config().orphan_ttl);
         let mut since = self.unneeded.lock();
 
         // A segment that is needed again, or deleted, loses its waiting time.
         since.retain(|segment, _| unneeded.contains(segment));
         let is_due = |segment: &SegmentId| {
-            let since = since.entry(*segment).or_insert_with(Instant::now);
-            since.elapsed() >= orphan_ttl
+            let since = since.entry(*segment).or_insert_with(clock::now);
+            // The clock may have gone back.
+            *since = clock::now().min(*since);
+            *since <= before
         };
         unneeded.into_iter().filter(is_due).collect()
     }

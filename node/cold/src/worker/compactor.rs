@@ -4,8 +4,9 @@
 //!
 //! A *segment* is an immutable file with old messages, which shards have *offloaded* from their
 //! state. Its index says how many messages of each conversation it has, and a shard knows how many
-//! it still refers to. The difference was deleted, or *trimmed* by the retention. A *request* comes
-//! from an erasure of users, which cannot wait for `cold.compact_after`.
+//! it still refers to. The difference was deleted, or *trimmed* by the retention. The leader of a shard
+//! compacts on *request*: of the pass over all segments ([`crate::worker::compaction_pass`]), or of an
+//! erasure of users, which cannot wait for `cold.compact_after`.
 //!
 //! To compact a segment, the node loads all referenced messages of it back into the shard's state.
 //! They are offloaded again together with other old messages. Then no shard refers to the segment,
@@ -18,17 +19,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use carillon_clock as clock;
 use carillon_core::CommandError;
 use carillon_core::read;
 use carillon_core::tiers::SegmentId;
 use carillon_log::failpoint;
+use carillon_routing::query::Compaction;
 use carillon_worker::{LocalReplica, read_state};
 use tokio::time::Instant;
 
+use crate::ColdError;
 use crate::worker::collector::{QUERY_TIMEOUT, shards};
-use crate::worker::offloader::{Offloader, ShardProgress};
-use crate::{ColdError, TIME_SHIFT};
+use crate::worker::offloader::Offloader;
 
 /// Timeout for loading one range back.
 const REHYDRATE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,7 +39,7 @@ const DELETED_PARTS: u64 = 4;
 /// A shard's part of a segment is small below this size, in bytes.
 const SMALL_BYTES: u64 = 1 << 20;
 /// Number of small segments from which they are merged.
-const SMALL_SEGMENTS_MIN: usize = 16;
+pub(super) const SMALL_SEGMENTS_MIN: usize = 16;
 /// Maximum number of segments that are merged at once. Their messages are in the state meanwhile.
 const SMALL_SEGMENTS_TOGETHER: usize = 32;
 /// A segment is merged only if all merged ones together are this many times as large.
@@ -54,11 +55,6 @@ fn retain_similar(by_bytes: &mut Vec<(u64, SegmentId)>) {
     }
 }
 
-/// The creation time of a segment, which is the first part of its id.
-fn created_at_ms(segment: SegmentId) -> i64 {
-    i64::try_from(segment.0 >> TIME_SHIFT).unwrap_or(i64::MAX)
-}
-
 /// Whether the error says that a segment is damaged, so that a retry would fail, too.
 fn is_damage(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(ColdError::is_loss)
@@ -66,69 +62,34 @@ fn is_damage(error: &anyhow::Error) -> bool {
 }
 
 impl Offloader {
-    /// Compacts the due segments of a shard, one after the other, since their messages are in the
-    /// state meanwhile. With `is_requested`, recent segments are due as well. Returns the number of
-    /// damaged segments that could not be compacted, or `None` if another segment needs a retry.
+    /// Does a requested compaction. Returns the number of damaged segments that could not be compacted, or
+    /// `None` if another segment needs a retry.
     ///
     /// # Errors
     /// When the object store does not answer, or rejects a write.
     pub(super) async fn compact(
         &self,
         replica: &Arc<dyn LocalReplica>,
-        progress: &mut ShardProgress,
-        is_requested: bool,
+        compaction: Compaction,
     ) -> anyhow::Result<Option<u32>> {
-        let before_ms = clock::ago(self.cold.config().compact_after).0;
-        let (shard, mut damaged, mut small) = (replica.shard().0, 0, Vec::new());
-        let (reader, slots) = (replica.reader().clone(), replica.reader().slots());
-        let uses = read_state(move || read::segment_uses(&reader, slots)).await?;
+        // Each segment comes with the number of its messages that all shards refer to.
+        let segments = match compaction {
+            Compaction::Segment { segment, messages } => BTreeMap::from([(segment, messages)]),
+            Compaction::All => self.segments_of(replica).await?,
+            Compaction::Small => return self.merge_small_segments(replica).await.map(|()| Some(0)),
+        };
 
-        // An earlier result holds only while the shard has the same slots and messages in the segment.
-        // `checked` has the segments that an earlier pass has found not due.
-        let checked = &mut progress.checked;
-        checked.retain(|id, then| {
-            uses.get(id)
-                .is_some_and(|now| *then == (slots, now.messages))
-        });
-
-        // After a split, shards share segments. A request also covers the messages that the others have
-        // deleted there.
-        let mut of_all_shards: BTreeMap<SegmentId, u64> = BTreeMap::new();
-        if is_requested && !uses.is_empty() {
-            let all = shards(&self.context.router, None, Instant::now() + QUERY_TIMEOUT).await?;
-            for (segment, messages) in all.into_iter().flat_map(|(_, shard)| shard.segments) {
-                *of_all_shards.entry(segment).or_default() += messages;
-            }
-        }
-
-        let mut is_complete = true;
-        for (segment, needed) in uses {
+        // One after the other, since their messages are in the state meanwhile.
+        let (shard, mut damaged, mut is_complete) = (replica.shard().0, 0, true);
+        for (segment, messages) in segments {
             if !replica.is_active() {
                 return Ok(None);
             }
-
-            let is_old = created_at_ms(segment) < before_ms;
-
-            // `is_due` reads the index from the store, so without a request only old segments are
-            // checked, and none twice.
-            let is_due = if is_requested || (is_old && !checked.contains_key(&segment)) {
-                let messages = (needed.messages, of_all_shards.get(&segment).copied());
-                let is_due = self.is_due(replica, segment, messages, is_requested).await;
-                if matches!(is_due, Ok(false)) {
-                    checked.insert(segment, (slots, needed.messages));
-                }
-                is_due
-            } else {
-                Ok(false)
-            };
-
-            let rehydrated = match is_due {
-                Ok(false) => {
-                    small.extend((needed.bytes < SMALL_BYTES).then_some((needed.bytes, segment)));
-                    continue;
-                }
+            let is_erasure = compaction == Compaction::All;
+            let rehydrated = match self.is_due(replica, segment, messages, is_erasure).await {
+                Ok(false) => continue,
                 Ok(true) => self.rehydrate_segment(replica, segment).await,
-                // A damaged segment must not stop the others. An outage of the store ends the pass.
+                // A damaged segment must not stop the others. An outage of the store ends the work.
                 Err(error @ ColdError::Damaged { .. }) => Err(error.into()),
                 Err(error) => return Err(error.into()),
             };
@@ -151,18 +112,35 @@ impl Offloader {
                 }
             }
         }
-
-        self.merge_small_segments(replica, small).await?;
         Ok(is_complete.then_some(damaged))
     }
 
-    /// Rewrites small segments together, if there are many of similar size. `small` has the size of the
-    /// shard's part of each, in bytes.
-    async fn merge_small_segments(
+    /// The segments of a shard, each with the number of its messages that all shards refer to. After a
+    /// split, shards share segments.
+    async fn segments_of(
         &self,
         replica: &Arc<dyn LocalReplica>,
-        mut small: Vec<(u64, SegmentId)>,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<BTreeMap<SegmentId, u64>> {
+        let reader = replica.reader().clone();
+        let uses = read_state(move || read::segment_uses(&reader, reader.slots())).await?;
+        let mut segments = BTreeMap::from_iter(uses.into_keys().map(|segment| (segment, 0)));
+        if !segments.is_empty() {
+            let all = shards(&self.context.router, None, Instant::now() + QUERY_TIMEOUT).await?;
+            for (segment, messages) in all.into_iter().flat_map(|(_, shard)| shard.segments) {
+                segments.entry(segment).and_modify(|sum| *sum += messages);
+            }
+        }
+        Ok(segments)
+    }
+
+    /// Rewrites the shard's small segments together, if there are many of similar size.
+    async fn merge_small_segments(&self, replica: &Arc<dyn LocalReplica>) -> anyhow::Result<()> {
+        let reader = replica.reader().clone();
+        let uses = read_state(move || read::segment_uses(&reader, reader.slots())).await?;
+        let by_bytes = uses
+            .into_iter()
+            .map(|(segment, used)| (used.bytes, segment));
+        let mut small = Vec::from_iter(by_bytes.filter(|(bytes, _)| *bytes < SMALL_BYTES));
         retain_similar(&mut small);
         if small.len() < SMALL_SEGMENTS_MIN {
             return Ok(());
@@ -184,56 +162,48 @@ impl Offloader {
         Ok(())
     }
 
-    /// Whether a segment has deleted messages of the shard. Unless an erasure `is_requested`,
-    /// expired messages count only if there are many, since some expire every day.
+    /// Whether a segment has deleted messages. Except for an erasure, expired messages count only if
+    /// there are many, since some expire every day.
     ///
-    /// `messages` is the number of the segment's messages that this shard still refers to. `of_all_shards` is
-    /// that number for all shards together. If it is known, the deleted messages of other shards count, too.
+    /// `of_all_shards` is the number of the segment's messages that all shards together refer to. It may be
+    /// outdated, and is then too large.
     async fn is_due(
         &self,
         replica: &Arc<dyn LocalReplica>,
         segment: SegmentId,
-        (messages, of_all_shards): (u64, Option<u64>),
-        is_requested: bool,
+        of_all_shards: u64,
+        is_erasure: bool,
     ) -> Result<bool, ColdError> {
         let index = self.cold.index(segment).await?;
         let reader = replica.reader().clone();
         let scan = move || {
-            let (slots, mut written, mut deleted) = (reader.slots(), 0, 0);
             let all = index.conversation_ranges().iter();
             let in_file: u64 = all.clone().map(|stored| stored.messages).sum();
-            let own = all.filter(|stored| slots.contains(stored.conversation.slot()));
-            let own_in_file: u64 = own.clone().map(|stored| stored.messages).sum();
-
-            // After a split, this shard must not keep a file that has erased messages of another.
-            // It has some if the other shards refer to fewer messages than the file has of them.
-            if of_all_shards.is_some_and(|all| all.saturating_sub(messages) < in_file - own_in_file)
-            {
-                return true;
-            }
-
-            // The shard still refers to all its messages in the file.
-            if own_in_file == messages {
+            if in_file == of_all_shards {
                 return false;
             }
 
-            for stored in own {
+            let (slots, mut written, mut kept) = (reader.slots(), 0, 0);
+            for stored in all.filter(|stored| slots.contains(stored.conversation.slot())) {
                 let conversation = &stored.conversation;
                 let range = (stored.first, stored.last);
                 let has = read::offloaded_to(&reader, conversation, range, segment);
-                let has = has.iter().map(|(_, messages)| messages).sum();
-                let missing = stored.messages.saturating_sub(has);
+                let has: u64 = has.iter().map(|(_, messages)| messages).sum();
                 let is_trimmed = read::trimmed_through(&reader, conversation) >= stored.first;
                 // Without trimming, a missing message was deleted, and one is enough. Trimmed
-                // messages count only towards the share below. But for a request one is enough,
+                // messages count only towards the share below. But for an erasure one is enough,
                 // too: it may be that of an erased user.
-                if missing > 0 && (is_requested || !is_trimmed) {
+                if has < stored.messages && (is_erasure || !is_trimmed) {
                     return true;
                 }
                 written += stored.messages;
-                deleted += missing;
+                kept += has;
             }
-            deleted * DELETED_PARTS >= written.max(1)
+
+            // After a split, this shard must not keep a file that has deleted messages of another.
+            // It has some if the other shards refer to fewer messages than the file has of them.
+            let others_lack_some = of_all_shards.saturating_sub(kept) < in_file - written;
+            others_lack_some || written.saturating_sub(kept) * DELETED_PARTS >= written.max(1)
         };
         let result = read_state(scan).await;
         result.map_err(|error| ColdError::Store {

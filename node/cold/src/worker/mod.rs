@@ -1,13 +1,15 @@
-//! Moves old messages to the cold tier ([`offloader`]), compacts their segments ([`compactor`]),
-//! checks them ([`scrubber`]), and deletes those without references ([`collector`]).
+//! Moves old messages to the cold tier ([`offloader`]), compacts their segments ([`compaction_pass`],
+//! [`compactor`]), checks them ([`scrubber`]), and deletes those without references ([`collector`]).
 
 mod collector;
+mod compaction_pass;
 mod compactor;
 mod offloader;
+mod position;
 mod scrubber;
 
-pub use crate::worker::collector::{SegmentCollector, referred_to, shards};
+pub use crate::worker::collector::{SegmentCollector, UnreferencedSince, referred_to, shards};
+pub use crate::worker::compaction_pass::CompactSegments;
 pub use crate::worker::offloader::{Offloader, OffloaderContext};
-pub use crate::worker::scrubber::{
-    find_damaged_segments, find_missing_segments, lacks_segments, watch_cold_tier,
-};
+pub use crate::worker::position::SegmentPosition;
+pub use crate::worker::scrubber::{ListSegments, ScrubSegments, lacks_segments, watch_cold_tier};

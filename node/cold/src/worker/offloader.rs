@@ -17,8 +17,8 @@ use carillon_clock as clock;
 use carillon_config::OffloadAfter;
 use carillon_control::map::META_SHARD;
 use carillon_core::read::{self, OffloadCriteria, OffloadTimer};
-use carillon_core::tiers::{MESSAGE_RANGE_ENTRIES_MIN, SegmentId};
-use carillon_core::{Seq, ShardId, SlotRange};
+use carillon_core::tiers::MESSAGE_RANGE_ENTRIES_MIN;
+use carillon_core::{Seq, ShardId};
 use carillon_routing::router::Router;
 use carillon_store::{ShardReader, Store};
 use carillon_worker::{LocalReplica, LocalReplicas, read_state};
@@ -30,10 +30,6 @@ use crate::upload::{GatheredRanges, OFFLOAD_LIMIT, SEGMENT_BYTES};
 
 /// After a pass with less data, a shard waits for `cold.batch_linger`, so that it has few segments.
 const SEGMENT_BYTES_MIN: usize = 8 << 20;
-/// Number of checks for segments to compact within [`ColdConfig::compact_after`].
-///
-/// [`ColdConfig::compact_after`]: carillon_config::ColdConfig::compact_after
-const COMPACTIONS_PER_PERIOD: u32 = 8;
 /// Maximum number of timers in one pass through a shard. The next pass takes the others.
 const TIMERS_MAX: usize = 100_000;
 /// Maximum number of timers that are moved at the same time.
@@ -57,12 +53,9 @@ type DueTimer = (OffloadTimer, OffloadCriteria);
 
 /// What a leader remembers of its shard, only to save work.
 #[derive(Default)]
-pub(super) struct ShardProgress {
+struct ShardProgress {
     /// When the last pass uploaded less than [`SEGMENT_BYTES_MIN`].
     lingers_since: Option<Instant>,
-    /// The segments that needed no compaction, with the shard's slots and its number of messages in
-    /// them at that time.
-    pub(super) checked: BTreeMap<SegmentId, (SlotRange, u64)>,
 }
 
 /// Offloads old messages of the shards that this node leads, and compacts their segments.
@@ -83,17 +76,11 @@ impl Offloader {
         let mut scan = interval(config.scan_interval);
         scan.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut shards: BTreeMap<ShardId, ShardProgress> = BTreeMap::new();
-        let mut compacted_at = Instant::now();
         loop {
             // Both branches are cancel-safe.
             tokio::select! {
                 _ = scan.tick() => {}
                 () = compaction_requests.wait_for_new() => {}
-            }
-            let is_compaction_due =
-                compacted_at.elapsed() >= config.compact_after / COMPACTIONS_PER_PERIOD;
-            if is_compaction_due {
-                compacted_at = Instant::now();
             }
 
             let replicas = &self.context.replicas;
@@ -107,7 +94,7 @@ impl Offloader {
                     continue;
                 }
                 let progress = shards.entry(replica.shard()).or_default();
-                if let Err(error) = self.scan_shard(&replica, progress, is_compaction_due).await {
+                if let Err(error) = self.scan_shard(&replica, progress).await {
                     self.cold.count_upload_failure();
                     let shard = replica.shard().0;
                     tracing::warn!(shard, error = %format!("{error:#}"), "cannot offload messages to the cold tier; will retry");
@@ -120,24 +107,21 @@ impl Offloader {
         }
     }
 
-    /// Compacts the segments of a shard if that is due or requested, and then offloads its old messages.
+    /// Compacts the segments of a shard if that is requested, and then offloads its old messages.
     async fn scan_shard(
         &self,
         replica: &Arc<dyn LocalReplica>,
         progress: &mut ShardProgress,
-        is_compaction_due: bool,
     ) -> anyhow::Result<()> {
         let compaction_requests = self.cold.compaction_requests();
-        let requests = compaction_requests.waiting(replica.shard());
-        if is_compaction_due || !requests.is_empty() {
-            let is_requested = !requests.is_empty();
+        for (request, compaction) in compaction_requests.waiting(replica.shard()) {
             // The number of segments that are too damaged to compact; `None` if one needs a retry.
-            let damaged = self.compact(replica, progress, is_requested).await?;
-            // The compaction ends early if this node loses the leadership. Then the requests are not done.
+            let damaged = self.compact(replica, compaction).await?;
+            // The compaction ends early if this node loses the leadership. Then the request is not done.
             if let Some(damaged) = damaged
                 && replica.is_active()
             {
-                compaction_requests.done(replica.shard(), &requests, damaged);
+                compaction_requests.done(replica.shard(), request, damaged);
             }
         }
 

@@ -2,8 +2,8 @@
 //! would otherwise show only when the backups no longer have the segment.
 //!
 //! A *segment* is a file with old messages in the object store. It is *lost* if a shard refers to
-//! it, and it is missing or damaged. [`find_missing_segments`] only lists the store, so it is
-//! cheap. [`find_damaged_segments`] reads every byte at a limited rate. [`watch_cold_tier`] notices
+//! it, and it is missing or damaged. The pass [`ListSegments`] only lists the store, so it is
+//! cheap. The pass [`ScrubSegments`] reads every byte. [`watch_cold_tier`] notices
 //! when a problem has ended.
 //!
 //! Has no state: the cold tier remembers the lost segments.
@@ -12,13 +12,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_control::map::PassKind;
 use carillon_core::tiers::SegmentId;
 use carillon_routing::router::Router;
+use carillon_worker::{Pass, Step};
 use tokio::time::{Instant, sleep};
 
 use crate::ColdTier;
 use crate::worker::collector::{QUERY_TIMEOUT, referred_to};
+use crate::worker::position::SegmentPosition;
 
+/// Maximum interval between two listings of the store.
+const LIST_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
 /// Minimum interval at which a node checks whether a problem of the cold tier has ended.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 /// After a review the node also waits this many times as long as it took. A review asks all shards,
@@ -71,11 +76,32 @@ pub async fn lacks_segments(cold: Option<&ColdTier>, router: &Router) -> anyhow:
     Ok(!missing.is_empty())
 }
 
-/// Compares the list of the store with the segments that shards refer to, and records the losses.
-///
-/// # Errors
-/// When a shard or the store does not answer.
-pub async fn find_missing_segments(cold: &ColdTier, router: &Router) -> anyhow::Result<()> {
+/// The pass that compares the list of the store with the segments that shards refer to, and records the
+/// losses. A listing is cheap, so the pass has one step.
+pub struct ListSegments {
+    /// The store.
+    pub cold: Arc<ColdTier>,
+    /// Asks the shards.
+    pub router: Arc<Router>,
+    /// `store.scrub_interval`.
+    pub scrub_interval: Duration,
+}
+
+impl Pass for ListSegments {
+    const KIND: PassKind = PassKind::ListSegments;
+    type Position = SegmentPosition;
+
+    fn interval(&self) -> Duration {
+        self.scrub_interval.min(LIST_INTERVAL_MAX)
+    }
+
+    async fn step(&mut self, _: &mut SegmentPosition, _: u64) -> anyhow::Result<Step> {
+        find_missing_segments(&self.cold, &self.router).await?;
+        Ok(Step::Finished)
+    }
+}
+
+async fn find_missing_segments(cold: &ColdTier, router: &Router) -> anyhow::Result<()> {
     cold.probe().await;
 
     // Read the references before the listing. A segment is uploaded before a shard refers to it, so
@@ -98,34 +124,58 @@ pub async fn find_missing_segments(cold: &ColdTier, router: &Router) -> anyhow::
     Ok(())
 }
 
-/// Reads the segments that follow `after` at this average rate, and records the damaged ones.
-/// Calls `advance` after each attempt, so that a segment which fails does not hold up the others.
-/// `bytes_per_s` must not be 0; the configuration ensures that.
-///
-/// # Errors
-/// When a shard or the store does not answer.
-pub async fn find_damaged_segments(
-    cold: &ColdTier,
-    router: &Router,
-    bytes_per_s: u64,
-    after: SegmentId,
-    advance: &(dyn Fn(SegmentId) + Sync),
-) -> anyhow::Result<()> {
-    let mut segments = needed(router).await?;
-    segments.retain(|segment| *segment > after);
-    for segment in segments {
-        let read = cold.inspect(segment).await;
-        let read = read.map_err(|error| cold.record_loss(error));
-        advance(segment);
+/// The pass that reads each segment, and records the damaged ones. A step reads one segment.
+pub struct ScrubSegments {
+    cold: Arc<ColdTier>,
+    router: Arc<Router>,
+    interval: Duration,
+    /// The segments of the running pass, in order. Those that are uploaded meanwhile are verified then.
+    segments: Vec<SegmentId>,
+    left_at: SegmentPosition,
+}
+
+impl ScrubSegments {
+    /// Creates the pass. `interval` is `store.scrub_interval`.
+    pub fn new(cold: Arc<ColdTier>, router: Arc<Router>, interval: Duration) -> Self {
+        Self {
+            cold,
+            router,
+            interval,
+            segments: Vec::new(),
+            left_at: SegmentPosition::default(),
+        }
+    }
+}
+
+impl Pass for ScrubSegments {
+    const KIND: PassKind = PassKind::ScrubSegments;
+    type Position = SegmentPosition;
+
+    fn interval(&self) -> Duration {
+        self.interval
+    }
+
+    async fn step(&mut self, position: &mut SegmentPosition, _: u64) -> anyhow::Result<Step> {
+        if position.needs_list(self.left_at) {
+            self.segments = Vec::from_iter(needed(&self.router).await?);
+        }
+        let done = position.done_of(&self.segments);
+        let Some(&segment) = self.segments.get(done) else {
+            (self.segments, self.left_at) = Default::default();
+            return Ok(Step::Finished);
+        };
 
         // A missing segment is no loss here: it may have been deleted since the pass began.
-        // `find_missing_segments` reports the lost ones.
-        let bytes = match read {
+        // `ListSegments` reports the lost ones.
+        let read = self.cold.inspect(segment).await;
+        let bytes = match read.map_err(|error| self.cold.record_loss(error)) {
             Ok(bytes) => bytes.map_or(0, |bytes| bytes.len()),
             Err(error) if error.is_loss() => 0,
+            // An outage must not skip segments, so the step is repeated.
             Err(error) => return Err(error.into()),
         };
-        sleep(Duration::from_secs_f64(bytes as f64 / bytes_per_s as f64)).await;
+        position.after = Some(segment);
+        self.left_at = *position;
+        Ok(Step::advanced(done + 1, self.segments.len(), bytes as u64))
     }
-    Ok(())
 }

@@ -37,6 +37,7 @@ use super::filters::PublishFilters;
 use super::initial::checked_map;
 use super::moves::MoveId;
 use super::ownership::{Ownership, OwnershipChange, UpdateOwnership};
+use super::passes::{PASS_POSITION_BYTES_MAX, RecordPass};
 use super::registry::{JOIN_TOKEN_BYTES_MAX, NODE_TEXT_BYTES_MAX, NodeState};
 use super::reply::{ClusterCreated, MetaReply, MetaStateUpdated};
 use super::rules::PlacementRules;
@@ -150,6 +151,7 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::PublishFilters(command) => execute(state, command, publish_filters),
         MetaCommand::RecordStore(command) => execute(state, command, record_store),
         MetaCommand::UpdateOwnership(command) => execute(state, command, update_ownership),
+        MetaCommand::RecordPass(command) => execute(state, command, record_pass),
         MetaCommand::SetNodeState(command) => execute(state, command, registry::set_node_state),
         MetaCommand::RecordReachability(command) => {
             execute(state, command, registry::record_reachability)
@@ -319,6 +321,7 @@ fn initial_state(mut command: CreateCluster) -> Result<MetaState, MetaCommandErr
     let source_ledger = origin.and_then(|from| from.ledger.take());
 
     Ok(MetaState {
+        passes: BTreeMap::new(),
         cluster_version: command.version,
         cluster_id: command.cluster_id,
         cluster_name: command.cluster_name,
@@ -383,6 +386,21 @@ fn record_store(
         state.stores.insert(command.kind, command.address);
     }
     Ok(state.updated(is_current))
+}
+
+/// Records the progress of a pass. The command of a former leader may arrive late, and changes nothing.
+fn record_pass(
+    state: &mut MetaState,
+    RecordPass { kind, progress }: RecordPass,
+) -> Result<MetaStateUpdated, MetaCommandError> {
+    let running = progress.running.as_ref();
+    let fits = running.is_none_or(|pass| pass.position.len() <= PASS_POSITION_BYTES_MAX);
+    let recorded = state.passes.get(&kind);
+    let is_later = recorded.is_none_or(|recorded| recorded.changed_at < progress.changed_at);
+    if fits && is_later {
+        state.passes.insert(kind, progress);
+    }
+    Ok(state.updated(fits && is_later))
 }
 
 /// Updates what tells this cluster from a copy of its disks that uses the same object stores. A

@@ -29,6 +29,7 @@ use super::events::Actor;
 use super::filters::PublishFilters;
 use super::ledger::FinishLedgerStep;
 use super::ownership::UpdateOwnership;
+use super::passes::RecordPass;
 use super::recovery::AdvanceReferenceRebuild;
 use super::reply::{ClusterCreated, MetaReply, MetaStateUpdated, MoveStarted, NodeJoined};
 use super::stores::RecordStore;
@@ -166,6 +167,9 @@ pub enum MetaCommand {
     /// See [`RecordReachability`].
     #[codec(tag = 45)]
     RecordReachability(RecordReachability),
+    /// See [`RecordPass`].
+    #[codec(tag = 48)]
+    RecordPass(RecordPass),
 }
 
 /// A command that an operator requested. Its events record the operator's name.
@@ -256,6 +260,7 @@ replies! {
     FinishLedgerStep -> MetaStateUpdated;
     FinalizeUpgrade -> MetaStateUpdated;
     RecordReachability -> MetaStateUpdated;
+    RecordPass -> MetaStateUpdated;
     RecordRewind -> MetaStateUpdated;
     AdvanceReferenceRebuild -> MetaStateUpdated;
 }
@@ -270,9 +275,9 @@ impl MetaCommand {
     pub fn required_version(&self) -> ClusterVersion {
         match self {
             MetaCommand::WithActor(with_actor) => with_actor.command.required_version(),
-            MetaCommand::UpdateOwnership(_) | MetaCommand::FinishLedgerStep(_) => {
-                ClusterVersion::V2
-            }
+            MetaCommand::UpdateOwnership(_)
+            | MetaCommand::FinishLedgerStep(_)
+            | MetaCommand::RecordPass(_) => ClusterVersion::V2,
             _ => ClusterVersion::MIN,
         }
     }

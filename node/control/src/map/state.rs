@@ -32,6 +32,7 @@ use super::ledger::{LedgerStep, SourceLedger};
 use super::merges::Merge;
 use super::moves::{Move, MoveId, MoveReason, MoveStep};
 use super::ownership::Ownership;
+use super::passes::{PassKind, PassProgress};
 use super::recovery::Recovery;
 use super::registry::{DrainStart, JoinToken, NodeState};
 use super::rules::PlacementRules;
@@ -136,6 +137,9 @@ pub struct MetaState {
     /// What tells the cluster from a copy of its disks. It changes from cluster version 2 on.
     #[codec(default)]
     pub ownership: Ownership,
+    /// The progress of the passes over the whole cluster, from cluster version 2 on.
+    #[codec(default)]
+    pub passes: BTreeMap<PassKind, PassProgress>,
 }
 
 impl Record for MetaState {

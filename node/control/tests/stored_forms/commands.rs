@@ -12,8 +12,8 @@ use carillon_control::map::{
 };
 use carillon_control::map::{
     AdvanceReferenceRebuild, CancelDemotion, Demote, DemotionStep, FinishLedgerStep, FoundClaim,
-    LedgerStep, OwnershipChange, PromotionMode, RecordClaim, RecordReachability, RecordStore,
-    StandbyStep, StoreKind, UpdateDemotion, UpdateOwnership,
+    LedgerStep, OwnershipChange, PassKind, PromotionMode, RecordClaim, RecordPass,
+    RecordReachability, RecordStore, StandbyStep, StoreKind, UpdateDemotion, UpdateOwnership,
 };
 use carillon_control::placement::Zone;
 use carillon_types::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, TimestampMs};
@@ -234,6 +234,10 @@ fn commands() -> Vec<MetaCommand> {
             count: 300,
             entries: vec![ledger_entry()],
             at,
+        }),
+        MetaCommand::RecordPass(RecordPass {
+            kind: PassKind::CompareReplicas,
+            progress: super::state::pass_progress(),
         }),
         MetaCommand::AdvanceReferenceRebuild(AdvanceReferenceRebuild {
             rewound_at: at,

@@ -3,9 +3,10 @@
 use carillon_control::map::{
     Actor, Canary, Claims, ClusterEvent, ClusterEventKind, ClusterSetting, ClusterSettings,
     ClusterVersion, DrainStart, JoinToken, LedgerStep, Manager, Merge, MergeReason, MergeStep,
-    MetaState, Move, MoveId, MoveReason, MoveStep, NodeInfo, NodeState, Ownership, PlacementRule,
-    PlacementRules, Recovery, ReplacedCluster, RestoredFrom, RuleSubject, ShardDescriptor,
-    ShardMap, SourceLedger, Split, SplitReason, StoreAddress, StoreKind,
+    MetaState, Move, MoveId, MoveReason, MoveStep, NodeInfo, NodeState, Ownership, PassKind,
+    PassProgress, PlacementRule, PlacementRules, Recovery, ReplacedCluster, RestoredFrom,
+    RuleSubject, RunningPass, ShardDescriptor, ShardMap, SourceLedger, Split, SplitReason,
+    StoreAddress, StoreKind,
 };
 use carillon_control::placement::Zone;
 use carillon_control::streams::{NodeReport, Readiness};
@@ -93,6 +94,32 @@ pub fn ledger_entry() -> LedgerEntry {
     }
 }
 
+pub fn pass_progress() -> PassProgress {
+    PassProgress {
+        changed_at: TimestampMs(411),
+        running: Some(RunningPass {
+            started_at: TimestampMs(412),
+            position: vec![7, 200],
+            percent: 41,
+        }),
+        finished_at: Some(TimestampMs(413)),
+        due_at: Some(TimestampMs(414)),
+    }
+}
+
+fn add_passes(forms: &mut Forms) {
+    forms.add_variants(&[
+        PassKind::Scrub,
+        PassKind::CompareReplicas,
+        PassKind::ListSegments,
+        PassKind::ScrubSegments,
+        PassKind::CompactSegments,
+        PassKind::CollectSegments,
+        PassKind::BaseBackup,
+        PassKind::IndexMessages,
+    ]);
+}
+
 fn add_ledger(forms: &mut Forms) {
     use LedgerStep::{Applying, Done, Listing, Omitted, Rewriting};
     forms.add_variants(&[Listing, Applying, Rewriting, Done, Omitted]);
@@ -136,6 +163,7 @@ pub fn add(forms: &mut Forms) {
     forms.add(&state(map));
     forms.add_variants(&events());
     add_ledger(forms);
+    add_passes(forms);
     forms.add(&NodeReport {
         zone: Zone("z".to_owned()),
         client_address: "a:1".to_owned(),
@@ -242,6 +270,7 @@ fn state(map: ShardMap) -> MetaState {
     rules.insert(rule());
     MetaState {
         ownership: Ownership::default(),
+        passes: Default::default(),
         left_out: vec![NodeId(3)],
         rewound_at: TimestampMs(777),
         reference_rebuild: Some(Slot(778)),

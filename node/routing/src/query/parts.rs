@@ -10,6 +10,7 @@
 
 use carillon_codec::{Decode, Encode};
 use carillon_core::tenants::Tenancy;
+use carillon_core::tiers::SegmentId;
 use carillon_core::{ConversationId, NodeId, Seq, Slot, SlotRange, TimestampMs, UserId};
 use carillon_proto::v1;
 
@@ -163,4 +164,23 @@ pub struct NameSearch {
     pub now: TimestampMs,
     /// Finds only the names that are the whole query.
     pub only_whole_names: bool,
+}
+
+/// Which segments of the cold tier a shard rewrites. A *segment* is a file with old messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
+pub enum Compaction {
+    /// One segment, if it has deleted messages, or many expired ones.
+    #[codec(tag = 1)]
+    Segment {
+        /// The segment.
+        segment: SegmentId,
+        /// The number of its messages that all shards together refer to.
+        messages: u64,
+    },
+    /// The small segments, if there are many. They become one.
+    #[codec(tag = 2)]
+    Small,
+    /// Each segment with a deleted or an expired message, as an erasure of users needs.
+    #[codec(tag = 3)]
+    All,
 }

@@ -1,29 +1,20 @@
-//! Starts the offloading of old messages. The meta group's leader also checks the segments, and
-//! deletes the unreferenced ones.
+//! Starts the offloading of old messages. The meta group's leader also runs the passes that check,
+//! compact and delete segments.
 //!
 //! The *cold tier* is an object store. To *offload* messages is to move them there, into files
 //! called *segments*. All nodes share the store, so one node is enough to check it: the leader of
-//! the *meta group*, the Raft group with the cluster's own state. The *scrub* is the paced
-//! background check of stored data.
+//! the *meta group*, the Raft group with the cluster's own state.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use carillon_clock::now;
 use carillon_cold::ColdTier;
 use carillon_cold::worker::{
-    Offloader, OffloaderContext, SegmentCollector, find_damaged_segments, find_missing_segments,
+    CompactSegments, ListSegments, Offloader, OffloaderContext, ScrubSegments, SegmentCollector,
     watch_cold_tier,
 };
-use carillon_core::tiers::SegmentId;
 use carillon_process::task;
-use tokio::time::{Instant, interval_at};
 
 use crate::node::Node;
-use crate::node::findings::Pass;
-
-/// Maximum interval between searches for missing segments, which only list the store.
-const LIST_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
 
 impl Node {
     /// Starts these tasks, if a cold tier is configured.
@@ -41,47 +32,27 @@ impl Node {
         task::spawn(Offloader::new(cold.clone(), context).run());
         // Probes the store, and takes repaired segments off the list of lost ones.
         task::spawn(watch_cold_tier(cold.clone(), self.services.router.clone()));
-        task::spawn(self.clone().scrub_segments(cold.clone()));
-        let (router, meta) = (self.services.router.clone(), self.cluster().watch_meta());
-        let collector = SegmentCollector::new(cold, router, meta);
-        task::spawn(self.clone().collect_segments(collector));
+        task::spawn(self.clone().run_segment_passes(cold));
     }
 
-    /// Looks for missing and for damaged segments, while this node leads the meta group.
-    async fn scrub_segments(self: Arc<Self>, cold: Arc<ColdTier>) {
-        let (config, router) = (&self.config.store, &self.services.router);
-        let (interval, rate) = (config.scrub_interval, config.scrub_bytes_per_s.get());
-        // Each pass gets the position that it has saved before a restart. A listing is cheap, so it
-        // always begins again. Reading continues after the last checked segment.
-        let list = |_: Vec<u8>| find_missing_segments(&cold, router);
-        let advance = |segment: SegmentId| {
-            self.advance_pass(Pass::DamagedSegments, segment.0.to_be_bytes().to_vec());
+    /// Checks, compacts and deletes segments, while this node leads the meta group.
+    async fn run_segment_passes(self: Arc<Self>, cold: Arc<ColdTier>) {
+        let (router, scrub_interval) = (&self.services.router, self.config.store.scrub_interval);
+        let meta = || self.cluster().watch_meta();
+        let list = ListSegments {
+            cold: cold.clone(),
+            router: router.clone(),
+            scrub_interval,
         };
-        let read = |position: Vec<u8>| {
-            // The position is empty at the beginning of a pass.
-            let after = <[u8; 16]>::try_from(position).map_or(0, u128::from_be_bytes);
-            find_damaged_segments(&cold, router, rate, SegmentId(after), &advance)
-        };
+        let scrub = ScrubSegments::new(cold.clone(), router.clone(), scrub_interval);
+        let compact = CompactSegments::new(cold.clone(), router.clone(), meta());
+        let unreferenced = self.problems.unreferenced_segments.clone();
+        let collect = SegmentCollector::new(cold, router.clone(), meta(), unreferenced);
         tokio::join!(
-            self.scrub_as_leader(Pass::MissingSegments, interval.min(LIST_INTERVAL_MAX), list),
-            self.scrub_as_leader(Pass::DamagedSegments, interval, read),
+            self.run_pass(list),
+            self.run_pass(scrub),
+            self.run_pass(compact),
+            self.run_pass(collect),
         );
-    }
-
-    /// Deletes the segments that no shard refers to, while this node leads the meta group.
-    async fn collect_segments(self: Arc<Self>, collector: SegmentCollector) {
-        let interval = collector.interval();
-        let mut ticks = interval_at(Instant::now() + interval, interval);
-        loop {
-            ticks.tick().await;
-            // This comes first: it confirms that the state and the time below are current.
-            let is_leader = self.meta_group_if_leader().await.is_some();
-            // Only segments older than this time may be deleted. `None` while none may: for
-            // example, a copy of the cluster or the data of a lost node may still need them.
-            let through = self.cluster().meta().segments_referenced_through(now());
-            if is_leader && let Some(through) = through {
-                collector.collect(through).await;
-            }
-        }
     }
 }

@@ -1,9 +1,10 @@
-//! Keeps the findings and the progress of the scrub across restarts. The scrub is the background check of
+//! Keeps the findings and the progress of passes across restarts. A *pass* is background work that reads
 //! all stored data.
 //!
 //! A *finding* is damage of this node's data, replicas of a shard with different checksums, or a
 //! lost *segment*: a file with old messages in an object store. Without this file, a restart would
-//! hide a finding until the next pass. A node that restarts often would also never finish a pass.
+//! hide a finding until the next pass. A node that restarts often would also never finish a pass,
+//! or the wait before it deletes an unreferenced segment.
 //!
 //! Owner of the state: the directory `scrub/` of the data directory, which a rebuild empties.
 //! Invariant: the node checks each stored finding again, so a wrong or lost file does no harm.
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 use carillon_clock::grid;
 use carillon_codec::{Decode, Encode, Record};
+use carillon_control::map::{PassKind, PassProgress};
 use carillon_core::TimestampMs;
 use carillon_core::ids::ShardId;
 use carillon_core::tiers::SegmentId;
@@ -34,29 +36,6 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay after a failed write.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// A part of the scrub with its own schedule. The file stores the numbers. The *cold tier* is the
-/// object store with the segments.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
-pub(super) enum Pass {
-    /// Checks the checksums of this node's log and state.
-    OwnData = 1,
-    /// Compares the replicas of each shard.
-    Replicas = 2,
-    /// Lists the store of the cold tier.
-    MissingSegments = 3,
-    /// Reads the segments of the cold tier.
-    DamagedSegments = 4,
-}
-
-/// The progress of a [`Pass`].
-#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
-pub(super) struct Progress {
-    /// When the pass begins. It is in the past until the pass ends.
-    pub due: TimestampMs,
-    /// The key, shard or segment that the pass has reached. Empty at its beginning.
-    pub position: Vec<u8>,
-}
-
 /// The content of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 struct Findings {
@@ -65,7 +44,10 @@ struct Findings {
     /// The node id and the checksum of each replica, for the shards whose replicas differ.
     checksums: BTreeMap<ShardId, Vec<(u64, String)>>,
     lost_segments: Vec<SegmentId>,
-    passes: BTreeMap<Pass, Progress>,
+    /// Release 0.4 had another form of the progress, and no unreferenced segments. Its file does not
+    /// decode, so the passes begin again once.
+    passes: BTreeMap<PassKind, PassProgress>,
+    unreferenced_segments: BTreeMap<SegmentId, TimestampMs>,
 }
 
 impl Record for Findings {
@@ -119,7 +101,8 @@ impl Node {
         if let Some(cold) = &self.services.cold {
             cold.remember_lost(findings.lost_segments);
         }
-        *state.passes.lock() = findings.passes;
+        *state.unreferenced_segments.lock() = findings.unreferenced_segments;
+        self.passes.restore(findings.passes);
     }
 
     /// Writes the findings and the progress after each change. Runs until the node stops.
@@ -147,7 +130,7 @@ impl Node {
     fn findings(&self) -> Findings {
         let (state, cold) = (&self.problems, self.services.cold.as_ref());
         // The progress is read first, so that it never passes a finding that is left out.
-        let passes = state.passes.lock().clone();
+        let passes = self.passes.own();
         let damage = state.damage.lock().clone();
         let checksums = state.checksums.lock().clone();
         let checksums = checksums.into_iter().map(|(shard, all)| {
@@ -161,6 +144,7 @@ impl Node {
             checksums: checksums.collect(),
             lost_segments: cold.map(|cold| cold.lost_segments()).unwrap_or_default(),
             passes,
+            unreferenced_segments: state.unreferenced_segments.lock().clone(),
         }
     }
 }
@@ -173,15 +157,14 @@ mod tests {
     fn findings_are_read_back_unless_the_file_is_missing_or_short() {
         let data = tempfile::tempdir().unwrap();
         assert_eq!(Findings::load(data.path()), Findings::default());
-        let progress = Progress {
-            due: TimestampMs(7),
-            position: vec![1, 200],
-        };
+        let mut progress = PassProgress::default();
+        progress.advance(vec![1, 200], 3, TimestampMs(7));
         let findings = Findings {
             damage: Some("a block is corrupt".to_owned()),
             checksums: BTreeMap::from([(ShardId(1), vec![(3, "abc".to_owned())])]),
             lost_segments: vec![SegmentId(9)],
-            passes: BTreeMap::from([(Pass::OwnData, progress)]),
+            passes: BTreeMap::from([(PassKind::Scrub, progress)]),
+            unreferenced_segments: BTreeMap::from([(SegmentId(8), TimestampMs(6))]),
         };
         findings.save(data.path()).unwrap();
         assert_eq!(Findings::load(data.path()), findings);

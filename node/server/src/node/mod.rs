@@ -7,8 +7,9 @@
 //! - **Leaderships:** `preferred_leaders`, `disk_pressure`, `partial_partitions` and `leader_transfers`
 //!   move them to better nodes.
 //! - **The cluster:** `controller` runs while this node leads the meta group.
-//! - **Checks:** `scrub` reads the data in the background, and `findings` saves the results. `problems`
-//!   and `store_mismatches` report what is wrong.
+//! - **Checks:** `scrub` reads the data in the background, and `comparison` compares replicas. `passes`
+//!   shows the progress of such work, and `findings` saves it. `problems` and `store_mismatches` report
+//!   what is wrong.
 //! - **Repairs:** `rewind` records unsafe recoveries, `skips` records skipped log entries, and `replaced`
 //!   keeps damaged data for a while after a rebuild.
 //! - **Records:** `history` keeps the metrics of the last hour, and `last_backup` the latest backup.
@@ -27,6 +28,7 @@
 //! Owner of the state: [`Node`] has the components; each component owns its state.
 
 mod cold;
+mod comparison;
 mod control;
 mod controller;
 mod data;
@@ -46,6 +48,7 @@ mod media;
 mod merge_cleanup;
 mod open;
 mod partial_partitions;
+mod passes;
 mod preferred_leaders;
 mod problems;
 mod replaced;
@@ -99,6 +102,7 @@ use carillon_shard::snapshot_sends::SnapshotSends;
 use carillon_store::Store;
 use carillon_telemetry::metrics::{ConnectionMetrics, ScrubMetrics};
 use carillon_webhooks::worker::Webhooks;
+use carillon_worker::Passes;
 use futures_util::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
@@ -108,6 +112,7 @@ use crate::node::controller::NodeLiveness;
 pub use crate::node::data::{DamagePolicy, KnownCluster, init, is_new_data_dir};
 use crate::node::history::History;
 use crate::node::local_replicas::LocalReplicas;
+use crate::node::passes::PassMetrics;
 use crate::node::problems::ProblemState;
 use crate::node::serve::{serve_clients, serve_console, serve_local, serve_operators, serve_peers};
 use crate::node::token_keys::KeyFetchers;
@@ -150,6 +155,8 @@ pub struct Node {
     client_connections: Arc<Connections>,
     connection_metrics: ConnectionMetrics,
     scrub_metrics: ScrubMetrics,
+    passes: Arc<Passes>,
+    pass_metrics: PassMetrics,
     problems: ProblemState,
     /// The rewind that this node has caused, until the meta group has recorded it.
     rewind: watch::Sender<Option<RecordRewind>>,
@@ -215,6 +222,8 @@ carillon_process::assert_shareable_fields! {
         client_connections,
         connection_metrics,
         scrub_metrics,
+        passes,
+        pass_metrics,
         problems,
         rewind,
         metrics,
@@ -456,6 +465,7 @@ impl Node {
             orphan_ttl: self.orphan_ttl(),
             ledger_store: self.config.ledger_store().map(Arc::from),
             archive: self.archive.clone(),
+            passes: self.passes.clone(),
         }
     }
 
@@ -552,6 +562,7 @@ impl Node {
         task::spawn(self.clone().run_scrub());
         task::spawn(self.clone().save_findings());
         task::spawn(self.clone().compare_replicas());
+        task::spawn(self.clone().publish_passes());
         task::spawn(self.clone().watch_progress());
         task::spawn(self.clone().export_problems());
         task::spawn(self.clone().record_rewinds());

@@ -51,12 +51,14 @@ use carillon_webhooks::client::WebhookClient;
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
 use carillon_webhooks::worker::{WebhookMetrics, Webhooks};
+use carillon_worker::Passes;
 use carillon_worker::ShardObserver;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use crate::node::data::NodeData;
 use crate::node::history::History;
+use crate::node::passes::PassMetrics;
 use crate::node::problems::ProblemState;
 use crate::node::token_keys::KeyFetchers;
 use crate::node::{Node, last_backup, rewind, serve, skips};
@@ -94,6 +96,8 @@ impl Node {
         let clients = base.open_client_side(&rewind, &mut metrics)?;
         let workers = base.open_workers(&store, &clients, &mut metrics)?;
         let services = base.replica_services(&clients, &workers, disk_monitor.clone())?;
+        let pass_bytes_per_s = base.config.store.scrub_bytes_per_s.get();
+        let passes = Passes::new(services.cluster.watch_meta(), pass_bytes_per_s);
 
         Ok(Arc::new(Self {
             flusher: Flusher::new(store.clone()),
@@ -119,6 +123,8 @@ impl Node {
             client_connections,
             connection_metrics: base.telemetry.connection_metrics,
             scrub_metrics: ScrubMetrics::register(&mut metrics),
+            passes,
+            pass_metrics: PassMetrics::register(&mut metrics),
             problems: ProblemState::register(&mut metrics),
             rewind,
             metrics,

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use carillon_clock as clock;
 use carillon_clock::grid;
+use carillon_cold::worker::UnreferencedSince;
 use carillon_control::map::StoreKind;
 use carillon_core::ids::ShardId;
 use carillon_metrics::{Family, Gauge, Registry, metrics};
@@ -31,7 +32,6 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::node::Node;
-use crate::node::findings::{Pass, Progress};
 
 /// Interval between two diagnoses for the metrics.
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(5);
@@ -73,8 +73,8 @@ pub(super) struct ProblemState {
     pub replaced_bytes: Mutex<Option<u64>>,
     /// The checksums of the shards whose replicas differ.
     pub checksums: Mutex<BTreeMap<ShardId, Vec<ReplicaChecksum>>>,
-    /// The progress of the scrub.
-    pub passes: Mutex<BTreeMap<Pass, Progress>>,
+    /// Since when segments of the cold tier have been unreferenced.
+    pub unreferenced_segments: UnreferencedSince,
     /// The fetching of the backup that the cluster starts from.
     pub restore: FailureStreak,
     /// The uploads to the ledger: the erasures and bans that a restore must apply again.
@@ -217,6 +217,7 @@ impl Node {
         let of_node = self.node_problems().into_iter().chain(self.job_problems());
         let mut problems: Vec<Problem> = of_node.flatten().collect();
         problems.extend(self.reindexing());
+        problems.extend(self.overdue_passes());
         problems.extend(self.ledger_problems());
         problems.extend(self.push_problems());
         problems.extend(self.mismatches());

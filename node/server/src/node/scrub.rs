@@ -1,54 +1,105 @@
 //! Reads the log and the state in the background, and checks their checksums. Damage of old data
-//! would otherwise show only when this copy is the last one. The meta group's leader also compares
-//! the replicas of each shard.
+//! would otherwise show only when this copy is the last one.
 //!
 //! One such reading is a *pass*. A *bad block* is damage that an ordinary read of the state has
 //! met. After damage, the node writes a note into its data directory and restarts. It then joins as
 //! a new node, and copies its replicas from the others: a *rebuild*.
 //!
-//! Has no state: `findings` keeps the progress, so a pass continues after a restart.
+//! Has no state: `findings` keeps the progress and the damage across restarts.
 //! Invariant: a damaged node stops only while the cluster can do without it, and one at a time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_admin::AdminService;
 use carillon_clock::{self as clock, grid};
+use carillon_codec::{Decode, Encode, Record};
 use carillon_control::controller::{DISK_RESERVE_BYTES, SIZE_STEP_BYTES};
-use carillon_control::map::MetaState;
-use carillon_core::ids::{NodeId, ShardId};
+use carillon_control::map::{MetaState, PassKind};
+use carillon_core::ids::{NodeId, SLOTS, ShardId};
+use carillon_log::LogScrub;
 use carillon_peer::shard_that_needs;
 use carillon_process::damage::Damage;
 use carillon_process::task;
-use carillon_proto::admin::ReplicaChecksum;
 use carillon_proto::internal::StatusResponse;
+use carillon_worker::{Pass, Step};
+use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use crate::node::Node;
 use crate::node::data::damage_in;
-use crate::node::findings::{Pass, Progress};
 use crate::node::leader_transfers::has_working_replica;
 
-/// Number of bytes that are read between two pauses.
-/// The pauses keep a pass at `store.scrub_bytes_per_s`.
-const STEP_BYTES: u64 = 256 << 10;
-/// The first pass starts at a random time within this part of `store.scrub_interval`.
-const FIRST_PASS_WITHIN: f64 = 0.1;
 /// Interval at which a damaged node checks whether it may stop.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval at which a node checks whether a read has met a bad block.
 const BAD_BLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum interval at which a node with a due pass checks whether it leads the meta group.
-const LEADER_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
-/// Maximum interval at which replicas that differ are compared again.
-const RECOMPARE_INTERVAL_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// A pass that begins after this delay.
-fn due_after(delay: Duration) -> Progress {
-    Progress {
-        due: clock::after(delay),
-        position: Vec::new(),
+/// Where the scrub of the state continues. The log comes first and has no stored position, because
+/// its size is limited.
+#[derive(Default, Decode, Encode)]
+struct ScrubPosition {
+    /// `None` until the log is done.
+    next_key: Option<Vec<u8>>,
+}
+
+impl Record for ScrubPosition {
+    const NAME: &'static str = "position of the scrub";
+}
+
+/// The pass over this node's log and state.
+struct Scrub<'a> {
+    node: &'a Node,
+    /// The rest of the log, after the first step.
+    log: Option<LogScrub>,
+    /// Gets the damage that a step has found.
+    found: mpsc::Sender<Damage>,
+}
+
+impl Pass for Scrub<'_> {
+    const KIND: PassKind = PassKind::Scrub;
+    type Position = ScrubPosition;
+
+    fn interval(&self) -> Duration {
+        self.node.config.store.scrub_interval
+    }
+
+    async fn step(&mut self, position: &mut ScrubPosition, bytes_max: u64) -> anyhow::Result<Step> {
+        let step = self.read(position, bytes_max).await;
+        if let Some(damage) = step.as_ref().err().and_then(damage_in) {
+            // The first damage ends the scrub.
+            _ = self.found.try_send(damage);
+        } else if matches!(step, Ok(Step::Finished)) {
+            // Damage from before a restart is gone, or this pass would have found it.
+            *self.node.problems.damage.lock() = None;
+            self.node.scrub_metrics.finished(clock::now().0 / 1_000);
+        }
+        step
+    }
+}
+
+impl Scrub<'_> {
+    async fn read(&mut self, position: &mut ScrubPosition, bytes_max: u64) -> anyhow::Result<Step> {
+        let Some(from) = position.next_key.clone() else {
+            let log = self.node.log.clone();
+            if let Some(rest) = self.log.take().or_else(|| log.start_scrub()) {
+                self.log = task::run_blocking(move || log.scrub(rest, bytes_max)).await??;
+            }
+            position.next_key = self.log.is_none().then(Vec::new);
+            return Ok(Step::advanced(0, SLOTS.into(), bytes_max));
+        };
+
+        let store = self.node.store.clone();
+        let next = task::run_blocking(move || store.scrub(&from, bytes_max)).await??;
+        let Some(next_key) = next else {
+            return Ok(Step::Finished);
+        };
+        // Keys begin with their slot, a hash value. So the slot tells the share that is done.
+        let slot = next_key
+            .first_chunk()
+            .map_or(0, |slot| u16::from_be_bytes(*slot));
+        position.next_key = Some(next_key);
+        Ok(Step::advanced(slot.into(), SLOTS.into(), bytes_max))
     }
 }
 
@@ -122,167 +173,16 @@ impl Node {
     }
 
     async fn scrub_until_damaged(&self) -> Damage {
-        let (interval, metrics) = (self.config.store.scrub_interval, &self.scrub_metrics);
-        loop {
-            let position = self.wait_until_due(Pass::OwnData, interval).await;
-            match self.scrub(position).await {
-                Ok(()) => {
-                    // Damage from before a restart is gone, or this pass would have found it.
-                    *self.problems.damage.lock() = None;
-                    metrics.finished(clock::now().0 / 1_000);
-                }
-                Err(error) => match damage_in(&error) {
-                    Some(damage) => return damage,
-                    None => {
-                        tracing::error!(error = format!("{error:#}"), "scrub failed; will retry")
-                    }
-                },
-            }
-            // After an error that is no damage, the retry is the next regular pass.
-            self.end_pass(Pass::OwnData, interval);
-        }
-    }
-
-    /// Checks the log and the state, or only the state from the key `position` on.
-    async fn scrub(&self, position: Vec<u8>) -> anyhow::Result<()> {
-        let rate = self.config.store.scrub_bytes_per_s.get();
-        let pause = Duration::from_secs_f64(STEP_BYTES as f64 / rate as f64);
-        // The log comes first and has no saved position. A pass with a position has finished it.
-        let mut rest = self.log.start_scrub().filter(|_| position.is_empty());
-        while let Some(scrub) = rest {
-            let log = self.log.clone();
-            rest = task::run_blocking(move || log.scrub(scrub, STEP_BYTES)).await??;
-            sleep(pause).await;
-        }
-
-        let mut next = Some(position);
-        while let Some(from) = next {
-            self.advance_pass(Pass::OwnData, from.clone());
-            let store = self.store.clone();
-            next = task::run_blocking(move || store.scrub(&from, STEP_BYTES)).await??;
-            sleep(pause).await;
-        }
-        Ok(())
-    }
-
-    /// Waits until a pass is due. Returns the position that it has reached.
-    async fn wait_until_due(&self, pass: Pass, interval: Duration) -> Vec<u8> {
-        // The random time, in the second half of that part, keeps the nodes' passes apart.
-        let first = interval.mul_f64(FIRST_PASS_WITHIN * (0.5 + rand::random::<f64>() / 2.0));
-        let Progress { due, position } = {
-            let mut passes = self.problems.passes.lock();
-            let progress = passes.entry(pass).or_insert_with(|| due_after(first));
-            // The interval or the clock may have changed.
-            progress.due = progress.due.min(due_after(interval).due);
-            progress.clone()
+        let (found, mut damage) = mpsc::channel(1);
+        let scrub = Scrub {
+            node: self,
+            log: None,
+            found,
         };
-        let left_ms = u64::try_from(due.0.saturating_sub(clock::now().0)).unwrap_or(0);
-        sleep(Duration::from_millis(left_ms)).await;
-        position
-    }
-
-    /// Records the position from which a pass continues after a restart or an error.
-    pub(super) fn advance_pass(&self, pass: Pass, position: Vec<u8>) {
-        let mut passes = self.problems.passes.lock();
-        if let Some(progress) = passes.get_mut(&pass) {
-            progress.position = position;
+        tokio::select! {
+            Some(damage) = damage.recv() => damage,
+            never = self.run_pass(scrub) => match never {},
         }
-    }
-
-    fn end_pass(&self, pass: Pass, interval: Duration) {
-        let next = due_after(interval);
-        self.problems.passes.lock().insert(pass, next);
-    }
-
-    /// Runs a pass over the whole cluster at each interval, if this node leads the meta group.
-    /// `run` gets the position that the pass has reached.
-    pub(super) async fn scrub_as_leader<F>(
-        &self,
-        pass: Pass,
-        interval: Duration,
-        run: impl Fn(Vec<u8>) -> F,
-    ) where
-        F: Future<Output = anyhow::Result<()>>,
-    {
-        let step = interval.mul_f64(FIRST_PASS_WITHIN);
-        loop {
-            let position = self.wait_until_due(pass, interval).await;
-            // After a start, this also gives the shards time to elect their leaders.
-            sleep(step.min(LEADER_CHECK_INTERVAL_MAX)).await;
-            if self.meta_group_if_leader().await.is_none() {
-                continue;
-            }
-            match run(position).await {
-                // The sleep above delays the next pass by up to `step`, so it is due earlier.
-                Ok(()) => self.end_pass(pass, interval - step),
-                Err(error) => {
-                    tracing::warn!(error = format!("{error:#}"), "scrub failed; will retry");
-                    sleep(step).await;
-                }
-            }
-        }
-    }
-
-    /// Compares the replicas of all shards again and again, and more often those that differ.
-    pub(super) async fn compare_replicas(self: Arc<Self>) {
-        let (admin, config) = (self.admin_service(), &self.config.store);
-        let all = |position: Vec<u8>| self.compare_after(&admin, position);
-        let differing = async {
-            loop {
-                sleep(config.scrub_interval.min(RECOMPARE_INTERVAL_MAX)).await;
-                let shards = Vec::from_iter(self.problems.checksums.lock().keys().copied());
-                for shard in shards {
-                    self.compare(&admin, shard).await;
-                }
-            }
-        };
-        let passes = self.scrub_as_leader(Pass::Replicas, config.scrub_interval, all);
-        tokio::join!(passes, differing);
-    }
-
-    /// Compares the replicas of the shards whose ids follow `position`.
-    async fn compare_after(&self, admin: &AdminService, position: Vec<u8>) -> anyhow::Result<()> {
-        let meta = self.cluster().meta();
-        let shards = BTreeSet::from_iter(meta.map.shards.iter().map(|shard| shard.shard_id));
-        // Only the nodes of a shard read it. With this rate for the cluster, a node reads at the
-        // configured rate on average.
-        let replicas = meta.map.shards.iter().flat_map(|shard| &shard.replicas);
-        let nodes = BTreeSet::from_iter(replicas.map(|replica| replica.node_id)).len();
-        let rate = self.config.store.scrub_bytes_per_s.get() as f64 * nodes as f64;
-        for shard in shards {
-            // Big-endian bytes sort like the ids. The empty position precedes all of them.
-            let reached = shard.0.to_be_bytes().to_vec();
-            if reached > position {
-                let bytes = self.compare(admin, shard).await;
-                self.advance_pass(Pass::Replicas, reached);
-                sleep(Duration::from_secs_f64(bytes as f64 / rate)).await;
-            }
-        }
-        Ok(())
-    }
-
-    /// Records whether the replicas of a shard differ. Returns the bytes that they all have read.
-    async fn compare(&self, admin: &AdminService, shard: ShardId) -> u64 {
-        let checksums = async || Some(admin.checksum(shard).await.ok()?.replicas);
-        let differ = |all: &Vec<ReplicaChecksum>| {
-            all.iter()
-                .any(|replica| replica.checksum != all[0].checksum)
-        };
-        let mut found = checksums().await;
-        // A replica that has just restarted may answer for another log index.
-        if found.as_ref().is_some_and(differ) {
-            found = checksums().await;
-        }
-
-        let bytes = found.iter().flatten().map(|replica| replica.bytes).sum();
-        let mut known = self.problems.checksums.lock();
-        match found {
-            Some(all) if differ(&all) => _ = known.insert(shard, all),
-            // Without an answer the old finding stays, unless the shard no longer exists.
-            None if self.cluster().meta().map.shard(shard).is_some() => {}
-            _ => _ = known.remove(&shard),
-        }
-        bytes
     }
 
     /// Records the damage and requests a restart, if the disk and the cluster allow a rebuild now. Returns

@@ -369,6 +369,7 @@ impl Node {
             sessions: self.gateway.sessions().count() as u32,
             sessions_max: limit(self.config.clients.sessions_max()),
             connections: self.client_connections.count() as u32,
+            passes: self.listed_passes(),
             connections_max: limit(self.config.clients.connections_max()),
             state_bytes: store.table_bytes + store.memtable_bytes,
             log_bytes: log.segments * self.config.log.segment_bytes,

@@ -68,6 +68,7 @@ trait Answerable: TypedQuery {
 
 // These queries need more than the state, so they keep the default. `execute` answers the first with
 // its cache, and the shard's leader answers the others.
+impl Answerable for query::CompactSegments {}
 impl Answerable for query::ConversationList {}
 impl Answerable for query::Offload {}
 impl Answerable for query::Rehydrate {}

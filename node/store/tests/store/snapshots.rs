@@ -344,6 +344,17 @@ fn equal_states_have_equal_checksums() {
     assert_eq!(other_shard.snapshot().unwrap().checksum().unwrap(), sum);
     assert_eq!(sum.keys as usize, expected(SHARD, range(), 120).len());
 
+    // Both states have the same ranges, which together have each key once.
+    let snapshots = [&shard, &other_shard].map(|shard| shard.snapshot().unwrap());
+    let (mut from, mut keys) = (Some(Vec::new()), Vec::new());
+    while let Some(first) = from {
+        let [one, other] = [0, 1].map(|at| snapshots[at].checksum_from(&first, 200).unwrap());
+        assert_eq!(one, other);
+        keys.push(one.0.keys);
+        from = one.1;
+    }
+    assert!(keys.len() > 2 && keys.iter().sum::<u64>() == sum.keys);
+
     // The checksum covers the clock, too.
     let batch = other_shard.begin();
     batch.commit(b"later", clock(121)).unwrap();

@@ -17,6 +17,7 @@ mod history;
 pub mod membership;
 mod merge;
 mod observation;
+mod passes;
 mod placement;
 mod recover;
 mod replica_move;
@@ -142,6 +143,11 @@ pub enum AdminCommand {
     Canary(canary::CanaryArguments),
     /// List replica moves and their blockers
     Moves,
+    /// List background passes and their progress
+    ///
+    /// A pass reads all data of a node or of the cluster, as the scrub does. In a large cluster,
+    /// nodes with a healthy pass share a row. The JSON output lists each node.
+    Passes,
     /// List cluster events
     Events,
     /// List who has changed or read what
@@ -310,6 +316,7 @@ pub async fn run(
         AdminCommand::Settings(arguments) => settings::run(&admin, &arguments, output).await?,
         AdminCommand::Canary(arguments) => canary::run(&admin, arguments, output).await?,
         AdminCommand::Moves => membership::moves(&admin, output).await?,
+        AdminCommand::Passes => passes::run(&admin, output).await?,
         AdminCommand::Events => membership::events(&admin, output).await?,
         AdminCommand::Audit(arguments) => audit::run(&admin, arguments, output).await?,
         AdminCommand::RollingRestart(arguments) => {

@@ -11,7 +11,7 @@ use super::AdminCommand;
 const GROUPS: [(&str, &str); 6] = [
     (
         "Monitoring",
-        "status check nodes shards moves events audit top metrics load",
+        "status check nodes shards moves passes events audit top metrics load",
     ),
     (
         "Nodes",
