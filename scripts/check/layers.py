@@ -449,11 +449,11 @@ UNRESTRICTED = {
     "api/src/reports.rs": "moderators",
     "api/src/webhook_entry.rs": "the application backend",
     "search/src/indexer.rs": "the index",
-    "search/src/indexer/reindex.rs": "the index",
+    "search/src/indexer/old_messages.rs": "the index",
     "shard/src/lib.rs": "the fan-out and the webhooks",
     "shard/src/query/dead_letters.rs": "the application backend",
     "shard/src/query/messages.rs": "many watchers, whose readers then select",
-    "shard/src/query/messages_by_sender.rs": "an erasure",
+    "shard/src/query/erasure.rs": "an erasure",
     "shard/src/query/moderation.rs": "moderators",
     "shard/src/query/resolve.rs": "the application backend",
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use carillon_client::{BackendClient, ClientError, Credentials, Range, text};
-use carillon_proto::admin::UpdateClusterSettingsRequest;
+use carillon_proto::admin::{PassKind, UpdateClusterSettingsRequest};
 use carillon_proto::json::from_value;
 use carillon_proto::v1;
 use carillon_tests::crowd::{Crowd, Screen, WATCHED_USERS};
@@ -188,6 +188,54 @@ async fn node_starts_on_an_old_data_directory() -> Result<()> {
         stored.check(&cluster).await?;
         archived_since(&admin(&cluster)?, &stored.backups, now_ms()).await?;
         cluster.wait_no_problems().await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn erasure_finds_old_messages_by_the_index_that_a_pass_has_filled() -> Result<()> {
+    if releases().await?.is_empty() {
+        return Ok(());
+    }
+    let stored = Stored::unpack(Path::new("baseline/0.4.0"))?;
+    let cluster = stored.start().await?;
+    let backend = BackendClient::new(&cluster.client_addresses(), Credentials::default())?;
+    let (admin, user_id) = (admin(&cluster)?, "ann".to_owned());
+    let request = v1::EraseUserRequest { user_id };
+    let early = backend.call(request.clone()).await.err();
+    let reason = early.as_ref().and_then(ClientError::reason);
+    ensure!(reason == Some("UPGRADE_NOT_FINALIZED"), "{early:?}");
+    let scanned = super::erasure::erase(&admin, "ann", true).await?;
+
+    ensure!(cluster.finalize_upgrade(1).await?, "nothing was finalized");
+    eventually(STEP_LIMIT, async || {
+        let passes = cluster.node_status(1).await?.passes;
+        let mut indexing = passes
+            .iter()
+            .filter(|pass| pass.kind() == PassKind::IndexFootprints);
+        ensure!(indexing.any(|pass| pass.finished_at_ms > 0), "{passes:?}");
+        Ok(())
+    })
+    .await?;
+    // The meta group records the end of the pass within this time.
+    tokio::time::sleep(Duration::from_secs(12)).await;
+    let indexed = super::erasure::erase(&admin, "ann", true).await?;
+    ensure!(
+        scanned.messages > 100 && indexed.messages == scanned.messages,
+        "{scanned:?} {indexed:?}"
+    );
+
+    let erasure = backend.call(request).await?.erasure.context("no erasure")?;
+    ensure!(erasure.state() == v1::ErasureState::Hidden, "{erasure:?}");
+    for (conversation, seq) in ROOTS {
+        let range = Range::after(seq - 1).limit(1);
+        let page = api(&cluster, "ben")?
+            .list_messages(conversation, range)
+            .await?;
+        ensure!(
+            page.messages.iter().all(|of| of.content().is_none()),
+            "{page:?}"
+        );
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 //! later backups, and nothing of other users. The erasure can be repeated if the node that runs it
 //! crashes.
 
+mod deadline;
 pub(super) mod markers;
 
 use std::path::Path;
@@ -17,6 +18,7 @@ use carillon_proto::v1;
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, is_simulated};
 use carillon_tests::push::FakeProviders;
+use tempfile::{NamedTempFile, TempDir};
 
 use super::backup::{address, delete, files_in, try_backup};
 use super::tiers::{
@@ -341,40 +343,66 @@ async fn erased_authors_leave_the_next_page_of_a_feed() -> Result<()> {
     Ok(())
 }
 
-/// The erased message shares a segment with messages of other users, which must stay.
+/// A cluster in which Cy has put the marker everywhere. One such message shares a segment with messages
+/// of other users, which must stay.
+struct MarkedCluster {
+    cluster: Cluster,
+    cold: TempDir,
+    media: TempDir,
+    _receivers: (ReceivedEvents, FakeProviders, NamedTempFile),
+}
+
+impl MarkedCluster {
+    async fn start(extra_config: &str) -> Result<Self> {
+        let (cold, media) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let mut options = tiers::options(&cold);
+        // Only the erasure may rewrite a segment here, not its age. All groups share one segment.
+        let config = options.extra_config.replace("compact_after = \"3s\"\n", "");
+        let config = config.replace("scan_interval = \"1s\"", "scan_interval = \"5s\"");
+        let config = config.replace("disk_cache_bytes = 0", "disk_cache_bytes = 10000000");
+        let files = super::media::config(media.path());
+        let (backend, providers) = (
+            ReceivedEvents::listen().await?,
+            FakeProviders::start().await?,
+        );
+        let (webhooks, secret) = backend.config(&["message_created", "notification_created"])?;
+        let push = providers.config("");
+        options.extra_config =
+            config + ORPHAN_TTL + &files + &webhooks + &push + "\n[search]\n" + extra_config;
+        let cluster = Cluster::start(ClusterOptions {
+            shards: 1,
+            ..options
+        });
+        let cluster = cluster.await?;
+        notes(&cluster).await?;
+        tiers::import(&cluster).await?;
+        wait_offloaded(&cluster).await?;
+        ensure!(
+            is_in(cold.path(), CY_SAID)?,
+            "Cy's message was not offloaded"
+        );
+        // Both halves refer to that segment, and only one has Cy's message.
+        cluster.split(1).await?;
+        cluster.wait_split(2, OFFLOAD_LIMIT).await?;
+        markers::write_everything(&cluster, &providers).await?;
+        Ok(Self {
+            cluster,
+            cold,
+            media,
+            _receivers: (backend, providers, secret),
+        })
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn erased_texts_leave_calls_disks_cold_tier_and_later_backups() -> Result<()> {
-    let (cold, media) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let mut options = tiers::options(&cold);
-    // Only the erasure may rewrite a segment here, not its age. All groups share one segment.
-    let config = options.extra_config.replace("compact_after = \"3s\"\n", "");
-    let config = config.replace("scan_interval = \"1s\"", "scan_interval = \"5s\"");
-    let config = config.replace("disk_cache_bytes = 0", "disk_cache_bytes = 10000000");
-    let files = super::media::config(media.path());
-    let (backend, providers) = (
-        ReceivedEvents::listen().await?,
-        FakeProviders::start().await?,
-    );
-    let (webhooks, _secret) = backend.config(&["message_created", "notification_created"])?;
-    let push = providers.config("");
-    options.extra_config = config + ORPHAN_TTL + &files + &webhooks + &push + "\n[search]\n";
-    let cluster = Cluster::start(ClusterOptions {
-        shards: 1,
-        ..options
-    });
-    let cluster = cluster.await?;
-    notes(&cluster).await?;
-    tiers::import(&cluster).await?;
-    wait_offloaded(&cluster).await?;
-    ensure!(
-        is_in(cold.path(), CY_SAID)?,
-        "Cy's message was not offloaded"
-    );
-    // Both halves refer to that segment, and only one has Cy's message.
-    cluster.split(1).await?;
-    cluster.wait_split(2, OFFLOAD_LIMIT).await?;
+    let MarkedCluster {
+        cluster,
+        cold,
+        media,
+        _receivers,
+    } = MarkedCluster::start("").await?;
     let admin = admin(&cluster)?;
-    markers::write_everything(&cluster, &providers).await?;
     // The scan also fills the disk cache.
     let written = erase(&admin, "cy", true).await?;
     markers::check_calls(&cluster, true).await?;

@@ -123,6 +123,7 @@ const CASES: &[&[&str]] = &[
         REACTIVATE,
         BEN_CALLS,
     ],
+    &[r#"ann EraseUser {"user_id":"ben$"}"#, REACTIVATE, BEN_CALLS],
     &[ADD_FILTER, DELETE_FILTER, FILTERED],
     &[DELETE_FILTER, ADD_FILTER, FILTERED],
 ];

@@ -167,6 +167,52 @@ async fn deleted_user_keeps_messages_and_loses_profile() -> Result<()> {
 }
 
 #[tokio::test]
+async fn backend_erases_a_user_and_follows_the_progress() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (alice, bob, direct) = cast.pair();
+    let (server, user_id) = (server(&cast, 1)?, || alice.clone());
+    cast.say(&alice, &direct, "m1", "hello").await?;
+    let never = server
+        .call(v1::GetErasureRequest { user_id: user_id() })
+        .await;
+    assert_eq!(
+        never.err().context("an erasure")?.reason(),
+        Some("ERASURE_NOT_FOUND")
+    );
+
+    let requested = server
+        .call(v1::EraseUserRequest { user_id: user_id() })
+        .await?;
+    let requested = requested.erasure.context("no erasure")?;
+    assert_eq!(
+        requested.deadline_ms - requested.requested_at_ms,
+        28 * 24 * 3_600_000
+    );
+    assert!(profile(&cast, &bob, &alice).await?.deleted);
+    carillon_tests::eventually(carillon_tests::rpc::CALL_LIMIT, async || {
+        let now = server
+            .call(v1::GetErasureRequest { user_id: user_id() })
+            .await?;
+        let now = now.erasure.context("no erasure")?;
+        anyhow::ensure!(now.state() == v1::ErasureState::Hidden, "{now:?}");
+        Ok(())
+    })
+    .await?;
+    let history = cast.history(&bob, &direct).await?;
+    assert!(
+        history.iter().all(|message| message.content().is_none()),
+        "{history:?}"
+    );
+
+    // The id can return, and what it writes then stays.
+    server
+        .call(v1::ReactivateUserRequest { user_id: user_id() })
+        .await?;
+    cast.say(&alice, &direct, "m2", "again").await?;
+    Ok(())
+}
+
+#[tokio::test]
 async fn imported_messages_keep_their_order_and_are_read() -> Result<()> {
     const MESSAGES: u64 = 300;
     let cast = Cast::new().await?;

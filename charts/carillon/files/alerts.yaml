@@ -48,6 +48,7 @@ groups:
       - {alert: CarillonReplicasDiffer, expr: 'carillon:problems{kind="ReplicasDiffer"}', annotations: *problem}
       - {alert: CarillonSegmentLost, expr: 'carillon:problems{kind="SegmentLost"}', annotations: *problem}
       - {alert: CarillonPassOverdue, expr: 'carillon:problems{kind="PassOverdue"}', for: 15m, annotations: *problem}
+      - {alert: CarillonErasureOverdue, expr: 'carillon:problems{kind="ErasureOverdue"}', for: 15m, annotations: *problem}
       - {alert: CarillonColdTierFailing, expr: 'carillon:problems{kind="ColdTierFailing"}', for: 5m, annotations: *problem}
       - {alert: CarillonStoreContested, expr: 'carillon:problems{kind="StoreContested"}', for: 1m, annotations: *problem}
       - {alert: CarillonStoreUnsafe, expr: 'carillon:problems{kind="StoreUnsafe"}', for: 5m, annotations: *problem}

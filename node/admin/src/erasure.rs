@@ -1,18 +1,19 @@
 //! Erases users: their messages, uploads, profiles, settings and scheduled messages, and the
-//! consent records that name them. The users of one call share all scans and rewrites.
+//! consent records that name them.
 //!
-//! There is no index of messages by sender, so each pass scans the conversations in which the users
-//! may have written. Passes repeat until one finds no message of theirs. Then the nodes compact the
-//! segments of the cold tier that still contain these messages, so that later backups do not have
-//! them. At last each node rewrites its own files. Has no state: a repeated call continues with what
-//! is left.
+//! Each *pass* visits the [`places`] in which the users may have written. Passes repeat until one finds
+//! no message of theirs. The data is then *hidden*: no answer has it, but files keep its bytes. For the
+//! [`jobs`] of the application backend that is all, and background work rewrites the files later.
 //!
-//! A standby replays the erasure of its source, so only the last step remains for it.
+//! An operator's call also rewrites them now: first the segments of the cold tier, so that later backups
+//! do not have the messages, and then the files of each node. Has no state: a repeated call continues
+//! with what is left. A standby replays the erasure of its source, so only the last step remains for it.
 //!
-//! A slot is one of the 4,096 hash values by which the data is divided. The cold tier has old
-//! messages in an object store, in files that are called segments. A standby is a read-only cluster
-//! that replays the log of its source. Consent records are contacts, blocks, invitations and join
-//! requests; their owner is the other user or the group that stores them.
+//! The cold tier has old messages in an object store, in files that are called segments. A standby is a
+//! read-only cluster that replays the log of its source.
+
+mod jobs;
+mod places;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,15 +21,12 @@ use std::time::Duration;
 
 use carillon_api::error::{Failure, Reason};
 use carillon_clock::now;
-use carillon_control::map::{MetaState, NodeState};
-use carillon_core::command::{
-    ChangeFile, EraseConsentRecords, EraseFromReport, EraseMessage, EraseTexts, ModerateMessage,
-    RecordErasure, RoutedCommand,
-};
+use carillon_control::map::{ClusterVersion, MetaState, NodeState};
+use carillon_core::command::{ChangeErasure, ChangeFile, ErasureChange, RecordErasure};
 use carillon_core::files::FileChange;
 use carillon_core::ids::NodeId;
 use carillon_core::records::ErasureRecord;
-use carillon_core::{SLOTS, Slot, SlotRange, UserId};
+use carillon_core::{SlotRange, UserId};
 use carillon_gateway::{ACCOUNT_CACHE_TTL, Gateway};
 use carillon_process::task;
 use carillon_proto::admin::{EraseUserRequest, EraseUserResponse};
@@ -38,8 +36,8 @@ use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::query::{self, TypedQuery};
 use carillon_routing::router::Router;
+use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -54,10 +52,6 @@ use crate::errors::check_cluster_exists;
 pub(super) const ERASED_USERS_MAX: usize = 100;
 /// Timeout for one page, including reads from the cold tier.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum number of slots that are scanned at the same time.
-const SLOTS_CONCURRENT_MAX: usize = 4;
-/// Maximum number of messages of a slot that are erased at the same time.
-const ERASED_CONCURRENT_MAX: usize = 16;
 /// How long a standby waits for the entries that its source has written before the call.
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Interval between two progress reports while the nodes rewrite their files.
@@ -81,18 +75,19 @@ pub(super) struct Erasure {
     skips_compaction: bool,
 }
 
-/// What a pass found in a slot.
+/// Sends the progress to the caller, if there is one.
 #[derive(Default)]
-struct SlotResult {
-    /// The scanned entries of all senders.
-    entries: u64,
-    messages: u64,
-    /// The ranges of the cold tier that could not be scanned, because they are lost.
-    ranges_lost: u64,
+struct Progress(Option<mpsc::Sender<Result<EraseUserResponse, Status>>>);
+
+impl Progress {
+    /// Drops the report if the caller is slow.
+    fn report(&self, all: &EraseUserResponse) {
+        _ = self.0.as_ref().map(|answers| answers.try_send(Ok(*all)));
+    }
 }
 
 /// The nodes that are not gone for good. A lost node cannot answer, so its disk is not erased.
-fn nodes_with_disks(meta: &MetaState) -> Vec<NodeId> {
+pub fn nodes_with_disks(meta: &MetaState) -> Vec<NodeId> {
     let is_gone = |node| meta.is_superseded(node) || meta.node_state(node) == Some(NodeState::Lost);
     let nodes = meta.map.nodes.iter().map(|node| node.node_id);
     nodes.filter(|node| !is_gone(*node)).collect()
@@ -135,9 +130,10 @@ impl AdminService {
 
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
         task::spawn(async move {
+            let progress = Progress(Some(answers.clone()));
             let done = tokio::select! {
-                done = erasure.run(&answers), if !follows_source => done,
-                done = erasure.run_on_standby(&answers), if follows_source => done,
+                done = erasure.run(&progress), if !follows_source => done,
+                done = erasure.run_on_standby(&progress), if follows_source => done,
                 () = answers.closed() => return,
             };
             // The client may have disconnected.
@@ -148,70 +144,55 @@ impl AdminService {
 }
 
 impl Erasure {
-    /// Runs passes until one finds no new message, and then erases the rest. A dry run makes one pass.
-    async fn run(
-        &self,
-        answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
-    ) -> Result<EraseUserResponse, Failure> {
+    /// Hides the data, and then rewrites the files. A dry run makes one pass.
+    async fn run(&self, progress: &Progress) -> Result<EraseUserResponse, Failure> {
+        let mut all = EraseUserResponse::default();
+        if self.is_dry {
+            self.run_pass(&mut all, progress).await?;
+            all.files += self.count_uploads().await?;
+        } else {
+            all = self.hide(progress).await?;
+            self.erase_remains(&mut all, progress).await?;
+        }
+        Ok(EraseUserResponse { done: true, ..all })
+    }
+
+    /// Erases the users' own records, and runs passes until one finds no new message.
+    async fn hide(&self, progress: &Progress) -> Result<EraseUserResponse, Failure> {
         let mut all = EraseUserResponse::default();
         let mut quiet_from = Instant::now();
-        if !self.is_dry && !self.erase_accounts().await? {
+        if !self.erase_accounts().await? {
             // Until this time a node that was unreachable may still accept the users' messages.
             quiet_from = Instant::now() + ACCOUNT_CACHE_TTL;
         }
 
+        // The first pass may overtake deliveries and reports that were still in flight. So only
+        // a later one is quiet: if it finds no message, none is left.
+        self.run_pass(&mut all, progress).await?;
+        sleep_until(quiet_from).await;
         while all.pass_number < PASSES_MAX {
-            if all.pass_number > 0 {
-                sleep_until(quiet_from).await;
-            }
-            // The first pass may overtake deliveries and reports that were still in flight. So only
-            // a later one is quiet: if it finds no message, none is left.
-            let (before, is_quiet) = (all.messages, all.pass_number > 0);
-            self.run_pass(&mut all, answers).await?;
-
-            if self.is_dry {
-                all.files += self.count_uploads().await?;
-                return Ok(EraseUserResponse { done: true, ..all });
-            }
-            if is_quiet && all.messages == before {
-                self.erase_remains(&mut all, answers).await?;
-                let (users, messages, files) = (self.ids().join(","), all.messages, all.files);
-                tracing::info!(users, messages, files, "users erased");
-                return Ok(EraseUserResponse { done: true, ..all });
+            let before = all.messages;
+            self.run_pass(&mut all, progress).await?;
+            if all.messages == before {
+                // A node that was unreachable may have changed the users' own records.
+                self.erase_accounts().await?;
+                let (users, messages) = (self.ids().join(","), all.messages);
+                tracing::info!(users, messages, "users erased");
+                return Ok(all);
             }
         }
         let message = "an erased user still sends messages; run the erasure again";
         Err(Failure::new(Reason::StillWrites, message))
     }
 
-    /// Scans all used slots once. `all.messages` adds up over the passes; the other counts start again.
-    async fn run_pass(
-        &self,
-        all: &mut EraseUserResponse,
-        answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
-    ) -> Result<(), Failure> {
-        let used = self
-            .ask_all(|slots| query::UsedSlots { slots })
-            .await?
-            .concat();
-        *all = EraseUserResponse {
-            pass_number: all.pass_number + 1,
-            // Unused slots count as done.
-            slots: u32::from(SLOTS) - used.len() as u32,
-            entries: 0,
-            ranges_lost: 0,
-            ..*all
-        };
-
-        let slots = stream::iter(used).map(|slot| self.erase_in_slot(slot));
-        let mut slots = std::pin::pin!(slots.buffer_unordered(SLOTS_CONCURRENT_MAX));
-        while let Some(result) = slots.try_next().await? {
-            all.slots += 1;
-            all.entries += result.entries;
-            all.messages += result.messages;
-            all.ranges_lost += result.ranges_lost;
-            // If the client is slow, drop this progress report.
-            let _ = answers.try_send(Ok(*all));
+    /// Records that no answer has the users' data. It then leaves all files by the deadline.
+    async fn record_hidden(&self) -> Result<(), Failure> {
+        for user in &self.users {
+            let change = ErasureChange::Hide(user.clone());
+            let deadline = Instant::now() + PAGE_TIMEOUT;
+            self.gateway
+                .execute(&ChangeErasure { change }, deadline)
+                .await?;
         }
         Ok(())
     }
@@ -232,30 +213,27 @@ impl Erasure {
     async fn erase_remains(
         &self,
         all: &mut EraseUserResponse,
-        answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
+        progress: &Progress,
     ) -> Result<(), Failure> {
-        // A node that was unreachable may have changed the users' own records.
-        self.erase_accounts().await?;
-
         // A failure of one store must not keep the users' data in the others, so all steps run.
-        let deleted = self.delete_uploads(all, answers).await;
-        let rewritten = self.rewrite_segments(all, answers).await;
+        let mut deleted = self.delete_uploads(all, progress).await;
+        let has_deadline = self.cluster.meta().cluster_version >= ClusterVersion::V2;
+        if has_deadline && deleted.is_ok() && all.ranges_lost == 0 {
+            deleted = self.record_hidden().await;
+        }
+        let rewritten = self.rewrite_segments(all, progress).await;
         // The state is clean now, so the next backup can already leave out the erased data. This
         // comes before the last step, which can take hours.
         let recorded = self.record_for_backups().await;
-        let compacted = self.erase_from_disks(all, answers).await;
+        let compacted = self.erase_from_disks(all, progress).await;
         deleted.and(rewritten).and(compacted).and(recorded)
     }
 
     /// Erases what the users have in conversations, and deletes their files, in a restored cluster that
     /// does not serve yet. Nothing else writes there, so one pass is enough.
     pub(super) async fn hide_restored_data(&self) -> Result<(), Failure> {
-        let used = self.ask_all(|slots| query::UsedSlots { slots }).await?;
-        let slots = stream::iter(used.concat()).map(|slot| self.erase_in_slot(slot));
-        let _: Vec<SlotResult> = slots
-            .buffer_unordered(SLOTS_CONCURRENT_MAX)
-            .try_collect()
-            .await?;
+        let mut all = EraseUserResponse::default();
+        self.run_pass(&mut all, &Progress::default()).await?;
 
         // Timers delete the objects later, if no other cluster needs them.
         for user in &self.users {
@@ -273,16 +251,20 @@ impl Erasure {
                 .await?;
             }
         }
+
+        // The backup may have the job of this erasure, which must not run after a reactivation.
+        if all.ranges_lost == 0 {
+            self.record_hidden().await?;
+        }
         Ok(())
     }
 
     /// Removes the bytes of the hidden data from the cold tier and from the files of all nodes.
     pub(super) async fn rewrite_restored_files(&self) -> Result<(), Failure> {
-        // No client reads the progress.
-        let (mut all, (answers, _)) = (EraseUserResponse::default(), mpsc::channel(1));
-        self.rewrite_segments(&mut all, &answers).await?;
+        let (mut all, progress) = (EraseUserResponse::default(), Progress::default());
+        self.rewrite_segments(&mut all, &progress).await?;
         self.record_for_backups().await?;
-        self.erase_from_disks(&mut all, &answers).await
+        self.erase_from_disks(&mut all, &progress).await
     }
 
     fn ids(&self) -> Vec<String> {
@@ -300,10 +282,7 @@ impl Erasure {
     }
 
     /// Checks that a standby has replayed the erasure, and then rewrites the files of its nodes.
-    async fn run_on_standby(
-        &self,
-        answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
-    ) -> Result<EraseUserResponse, Failure> {
+    async fn run_on_standby(&self, progress: &Progress) -> Result<EraseUserResponse, Failure> {
         let failed = |why: &str| {
             let message = format!("this standby has not replayed the erasure: {why}");
             Failure::new(Reason::PreconditionFailed, message)
@@ -330,13 +309,13 @@ impl Erasure {
             return Err(not_erased());
         }
 
-        let mut all = self.run(answers).await?;
+        let mut all = self.run(progress).await?;
         if all.messages > 0 || all.files > 0 {
             return Err(not_erased());
         }
         // The dry pass has set `done`, but the following progress reports must not have it.
         all.done = false;
-        self.erase_from_disks(&mut all, answers).await?;
+        self.erase_from_disks(&mut all, progress).await?;
         Ok(EraseUserResponse { done: true, ..all })
     }
 
@@ -362,7 +341,7 @@ impl Erasure {
     async fn rewrite_segments(
         &self,
         all: &mut EraseUserResponse,
-        answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
+        progress: &Progress,
     ) -> Result<(), Failure> {
         // The same number in each query asks about the same rewrite, instead of starting another.
         let request = rand::random();
@@ -373,8 +352,7 @@ impl Erasure {
             // A shard answers `None` until it is done, and then its number of damaged segments.
             all.shards_rewriting = shards.iter().filter(|damaged| damaged.is_none()).count() as u32;
             all.segments_damaged = shards.iter().flatten().sum();
-            // If the client is slow, drop this progress report.
-            let _ = answers.try_send(Ok(*all));
+            progress.report(all);
             if all.shards_rewriting == 0 {
                 return Ok(());
             }
@@ -385,7 +363,7 @@ impl Erasure {
     async fn erase_from_disks(
         &self,
         all: &mut EraseUserResponse,
-        answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
+        progress: &Progress,
     ) -> Result<(), Failure> {
         let mut running = FuturesUnordered::new();
         for node in nodes_with_disks(&self.cluster.meta()) {
@@ -394,8 +372,7 @@ impl Erasure {
         let mut result = Ok(());
         loop {
             all.nodes_compacting = running.len() as u32;
-            // If the client is slow, drop this progress report.
-            let _ = answers.try_send(Ok(*all));
+            progress.report(all);
             match timeout(REWRITE_CHECK_INTERVAL, running.next()).await {
                 Ok(None) => return result,
                 Ok(Some(Err(failure))) => result = Err(failure),
@@ -441,7 +418,7 @@ impl Erasure {
     async fn delete_uploads(
         &self,
         all: &mut EraseUserResponse,
-        answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
+        progress: &Progress,
     ) -> Result<(), Failure> {
         for user in &self.users {
             let uploads = |slots| query::Uploads {
@@ -453,94 +430,9 @@ impl Erasure {
             {
                 self.gateway.files().delete(&files).await?.ensure_done()?;
                 all.files += files.len() as u64;
-                // If the client is slow, drop this progress report.
-                let _ = answers.try_send(Ok(*all));
+                progress.report(all);
             }
         }
         Ok(())
-    }
-
-    /// Erases the users' messages in all conversations of a slot, and the slot's consent records.
-    async fn erase_in_slot(&self, slot: Slot) -> Result<SlotResult, Failure> {
-        let gateway = &self.gateway;
-        let mut result = SlotResult::default();
-        let mut request = query::MessagesBySender {
-            users: self.users.clone(),
-            slot,
-            from: None,
-        };
-        loop {
-            let deadline = Instant::now() + PAGE_TIMEOUT;
-            let page = gateway.query(request.clone(), deadline).await?;
-            result.entries += page.entries;
-            result.ranges_lost += page.ranges_lost;
-            result.messages += page.messages.len() as u64;
-
-            if !self.is_dry {
-                // These two lists may be incomplete, and have no cursor. Erased items leave them.
-                let is_repeated = !page.reports.is_empty() || !page.record_owners.is_empty();
-
-                // This removes a reaction. It needs no range of the cold tier, which may be lost.
-                self.erase_each(page.reacted, deadline, |(sender, (conversation, seq))| {
-                    ModerateMessage {
-                        conversation,
-                        seq,
-                        reactor: Some(sender),
-                    }
-                })
-                .await?;
-                self.erase_each(page.messages, deadline, |(sender, (conversation, seq))| {
-                    EraseMessage {
-                        conversation,
-                        sender,
-                        seq,
-                    }
-                })
-                .await?;
-                // Texts in system messages, and without a `seq` in a group's info or a rating.
-                self.erase_each(page.texts, deadline, |(user, (conversation, seq))| {
-                    EraseTexts {
-                        conversation,
-                        user,
-                        seq,
-                    }
-                })
-                .await?;
-                self.erase_each(page.reports, deadline, |(user, report)| EraseFromReport {
-                    report,
-                    user,
-                })
-                .await?;
-                self.erase_each(page.record_owners, deadline, |(user, owner)| {
-                    EraseConsentRecords { owner, user }
-                })
-                .await?;
-
-                if is_repeated {
-                    // Read the same page again: it then names the owners and reports that did not fit.
-                    continue;
-                }
-            }
-
-            if page.next.is_none() {
-                return Ok(result);
-            }
-            request.from = page.next;
-        }
-    }
-
-    /// Executes a command for each item, several at a time.
-    async fn erase_each<T, C: RoutedCommand<Reply = ()>>(
-        &self,
-        items: Vec<T>,
-        deadline: Instant,
-        command: impl Fn(T) -> C,
-    ) -> Result<(), Failure> {
-        stream::iter(items)
-            .map(command)
-            .map(|command| async move { self.gateway.execute(&command, deadline).await })
-            .buffer_unordered(ERASED_CONCURRENT_MAX)
-            .try_collect()
-            .await
     }
 }

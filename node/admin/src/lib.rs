@@ -78,6 +78,7 @@ use crate::actor::actor_of;
 use crate::backup_status::CheckedBackups;
 pub use crate::checksums::{ComparedRange, differ};
 use crate::convert::node_state_from_proto;
+pub use crate::erasure::nodes_with_disks;
 use crate::errors::{
     check_drain_safe, command_error_to_status, map_peer_error, meta_error_to_status,
     next_version_blockers, no_such_node, status_with_reason,

@@ -21,6 +21,8 @@ const COMPACTION_RATE_BYTES_PER_S_MIN: u64 = 8_000_000;
 const SESSION_QUEUE_BYTES_MIN: u64 = 64 << 10;
 /// Minimum of heartbeats and timeouts. A shorter one would expire during ordinary network delays.
 const TIMEOUT_MIN: Duration = Duration::from_millis(100);
+/// The shortest deadline of erasures. No cluster rewrites its files sooner.
+const ERASURE_DEADLINE_MIN: Duration = Duration::from_secs(10);
 /// Minimum of a caller's budget of bytes: the largest response must fit, also as JSON.
 const BUDGET_BYTES_MIN: u64 = 8 << 20;
 /// Minimum of `clients.inbox_ttl`, unless it is 0.
@@ -392,6 +394,11 @@ impl Config {
                 "store.scrub_interval",
                 self.store.scrub_interval,
                 SCRUB_INTERVAL_MIN,
+            ),
+            (
+                "store.erasure_deadline",
+                self.store.erasure_deadline,
+                ERASURE_DEADLINE_MIN,
             ),
         ] {
             if value < min {

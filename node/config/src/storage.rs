@@ -101,6 +101,10 @@ pub struct StoreConfig {
     /// Rate at which each pass over the data reads, such as the scrub, in bytes per second before
     /// compression. Default: 8388608.
     pub scrub_bytes_per_s: NonZeroU64,
+    /// Time after the request of an erasure by which its data has left the disks, the search index and
+    /// the cold tier. Default: 28d.
+    #[serde(with = "humantime_serde")]
+    pub erasure_deadline: Duration,
 }
 
 /// The sizes of the caches of a node that knows no memory limit or budget.
@@ -139,6 +143,7 @@ impl Default for StoreConfig {
             hot_bytes: 64 << 30,
             scrub_interval: Duration::from_secs(24 * 60 * 60),
             scrub_bytes_per_s: NonZeroU64::new(8 << 20).expect("not zero"),
+            erasure_deadline: Duration::from_secs(28 * 24 * 60 * 60),
         }
     }
 }

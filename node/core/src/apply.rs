@@ -23,6 +23,7 @@ pub use carillon_types::configured::DEDUP_WINDOW_MS;
 
 use crate::batch_context::BatchContext;
 use crate::command::{Command, TypedCommand, with_command};
+use crate::erasure::read::record_footprints::{footprints_of, may_have_footprints};
 use crate::error::CommandError;
 use crate::groups::settings::GroupSize;
 use crate::ids::{
@@ -216,12 +217,20 @@ impl<'a> ApplyContext<'a> {
         });
     }
 
-    /// Encodes `record` and stores it under `key`.
+    /// Encodes `record` and stores it under `key`, with its [footprints](crate::erasure::footprints).
     #[inline]
     pub(crate) fn save<R: Record>(&mut self, view: &mut impl View, key: &Key<R>, record: &R) {
         self.scratch.clear();
         record.encode(&mut self.scratch);
         view.put(key, &self.scratch);
+        if may_have_footprints(key) && self.cluster_version() >= ClusterVersion::V2 {
+            for (user, footprint) in footprints_of(key, &self.scratch) {
+                view.put(
+                    &SlotKeys(footprint.slot()).footprints(&user).key(footprint),
+                    b"",
+                );
+            }
+        }
     }
 }
 

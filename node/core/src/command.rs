@@ -26,6 +26,9 @@ pub use self::batch::{
 pub use self::borrowed::{DeliverRef, SendMessageRef};
 pub use self::numbered::Numbered;
 pub use crate::contacts::commands::{ChangeRelation, UpdateBlocker, UpdateContact};
+pub use crate::erasure::commands::{
+    ChangeErasure, ErasureChange, SlotFootprints, UpdateFootprints,
+};
 pub use crate::erasure::commands::{EraseConsentRecords, RecordErasure};
 pub use crate::erasure::commands::{EraseMessage, EraseTexts};
 use crate::feeds::FollowersChange;
@@ -410,6 +413,8 @@ commands! {
         102 BeginThread(conversation) -> (), IS_REPEATABLE;
         144 ApplyLedgerEntry(entry) -> (), IS_REPEATABLE, MAY_USE_RESERVE;
         145 FinishLedgerEntry(entry) -> (), IS_REPEATABLE, MAY_USE_RESERVE;
+        146 ChangeErasure(change) -> (), MAY_USE_RESERVE;
+        147 UpdateFootprints(footprints) -> (), IS_REPEATABLE, IS_BULK;
         103 CloseIdempotencyKey() -> ();
     }
     // No release has this version yet. Only the tests of upgrades propose this command.

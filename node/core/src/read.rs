@@ -9,6 +9,7 @@
 /// Reads of messages for the cluster itself, the application backend and moderators. They check no
 /// access, so `scripts/check/layers.py` lists the files that may use them. Users read with a [`Reader`].
 pub mod unrestricted {
+    pub use crate::erasure::read::footprint_index::{left_at, stale_footprints};
     pub use crate::erasure::read::sent::messages_by_sender;
     pub use crate::moderation::read::messages::moderated_page;
     pub use crate::moderation::read::reports::reported_messages;
@@ -21,9 +22,13 @@ pub use crate::contacts::read::consent::{
     admission, blockers, needs_consent, other_groups, share_of_groups,
 };
 pub use crate::contacts::read::relations::{ContactFilter, contact, contacts_page, relation};
+pub use crate::erasure::read::footprint_index::{FootprintCursor, StaleFootprints, footprints};
+pub use crate::erasure::read::outside_timelines::record_owners;
+pub(crate) use crate::erasure::read::outside_timelines::{
+    author, commented_support, removal_of_texts,
+};
+pub use crate::erasure::read::progress::{UnfinishedErasures, erasure, unfinished_erasures};
 pub use crate::erasure::read::sent::MessagesBySenderPage;
-pub use crate::erasure::read::traces::record_owners;
-pub(crate) use crate::erasure::read::traces::{author, commented_support, removal_of_texts};
 pub use crate::feeds::read::feed::{
     FeedPage, FeedQuery, FeedSources, channels, feed, feed_sources,
 };

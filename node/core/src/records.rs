@@ -13,7 +13,7 @@ pub use carillon_types::standby::{RoleEpoch, SourcePosition};
 
 pub use crate::contacts::records::blocks::{BlockedUsers, BlockerRecord};
 pub use crate::contacts::records::relations::{ContactRecord, Relation, Side};
-pub use crate::erasure::records::{ERASURE_SLOT, ErasureRecord};
+pub use crate::erasure::records::{ERASURE_SLOT, ErasureProgress, ErasureRecord, FileRewrite};
 pub use crate::feeds::records::{FollowCounts, FollowRecord, FollowState};
 pub use crate::files::records::{FileRecord, FileState, ReferenceRecord};
 pub use crate::groups::records::invitations::{
@@ -101,9 +101,11 @@ records! {
     DeviceRecord: "device";
     DraftRecord: "draft";
     EditRecord: "edit record";
+    ErasureProgress: "progress of an erasure";
     ErasureRecord: "last erasure";
     ExpiredSteps: "expired steps", plain: true;
     FileRecord: "file";
+    FileRewrite: "rewrite of files";
     FollowCounts: "follow counts", plain: true;
     FollowRecord: "follow", plain: true;
     InboxEntry: "inbox entry";

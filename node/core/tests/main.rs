@@ -5,6 +5,7 @@
 mod baseline;
 mod codecs;
 mod due;
+mod footprints;
 mod model;
 mod rules;
 mod stored_forms;

@@ -214,3 +214,5 @@
 - DeleteMessages: {conversation_id: team, seqs: [2], reason: Spam}
 - DeleteConversation: {conversation_id: team}
 - DeleteUser: {user_id: mallory}
+- EraseUser: {user_id: mallory}
+- GetErasure: {user_id: mallory}

@@ -336,6 +336,8 @@ messages:
   BanUserRequest: {user_id: required user_id, seconds: max=BAN_SECONDS_MAX, reason: max=BAN_REASON_BYTES_MAX}
   ReactivateUserRequest: {user_id: required user_id}
   DeleteUserRequest: {user_id: required user_id}
+  EraseUserRequest: {user_id: required user_id}
+  GetErasureRequest: {user_id: required user_id}
   SignOutUserRequest: {user_id: required user_id}
   RevokeTokensRequest:
     user_id: required user_id

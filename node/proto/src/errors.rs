@@ -153,6 +153,8 @@ reasons! {
             "no message at this `seq`, a system message, or a message that the caller cannot see";
         ReportNotFound = "REPORT_NOT_FOUND": NotFound, No,
             "no [report](../backend/moderation.md) has this id, or it was resolved over 30 days ago";
+        ErasureNotFound = "ERASURE_NOT_FOUND": NotFound, No,
+            "the user was never [erased](../operate/erase-user.md), or only before cluster version 2";
         NotScheduled = "NOT_SCHEDULED": NotFound, No,
             "no message with this id is scheduled";
         UserNotAContact = "USER_NOT_A_CONTACT": NotFound, No,
@@ -224,6 +226,9 @@ reasons! {
             Once("the operator has repaired or abandoned the segment"),
             "the [cold tier](../operate/cold-tier.md) has lost a file with these old messages. \
              Other messages are available (`segment`)";
+        ErasureRunning = "ERASURE_RUNNING": FailedPrecondition,
+            Once("`GetErasure` no longer shows the state `RUNNING`"),
+            "the [erasure](../operate/erase-user.md) of the user still deletes their data";
         UpgradeNotFinalized = "UPGRADE_NOT_FINALIZED": FailedPrecondition,
             Once("the upgrade is finalized"),
             "the cluster's version does not support this yet, because nodes of the previous \

@@ -29,6 +29,7 @@ use carillon_api::error::Failure;
 use carillon_api::pages::{PageRequest, PageToken};
 use carillon_codec::{Decode, Encode};
 use carillon_core::contacts::consent::{Admission, Who};
+use carillon_core::erasure::footprints::Footprint;
 use carillon_core::explanation::{Explanation, Question};
 use carillon_core::files::{Audience, Holder, MediaId};
 use carillon_core::moderation::audit::{AuditId, AuditTarget};
@@ -37,7 +38,9 @@ use carillon_core::notifications::{SourceQuery, SummaryQuery};
 use carillon_core::read::{
     self, LargeGroupSummaries, LargeGroupSummary, PageStart, RowCursor, RowFilter,
 };
-use carillon_core::records::{FileRecord, FiltersRecord, InviteCodeRecord, PushTargetRecord};
+use carillon_core::records::{
+    ErasureProgress, FileRecord, FiltersRecord, InviteCodeRecord, PushTargetRecord,
+};
 use carillon_core::tenants::Tenancy;
 use carillon_core::tiers::SegmentId;
 use carillon_core::timeline::annotations::Revision;
@@ -643,6 +646,38 @@ queries! {
             slots: SlotRange,
             user: UserId,
         } -> Vec<MediaId>;
+
+        /// The places in which a user may have left something, by the footprint index.
+        173 Footprints(slots) {
+            slots: SlotRange,
+            user: UserId,
+            after: Option<Footprint>,
+        } -> Page<Footprint, Footprint>;
+
+        /// What a user has left at a footprint in this slot.
+        174 LeftAtFootprint(slot) {
+            slot: Slot,
+            user: UserId,
+            footprint: Footprint,
+            from: Option<Seq>,
+        } -> MessagesBySenderAnswer;
+
+        /// The footprints of a slot that the index lacks, or no longer needs.
+        175 StaleFootprints(slot) {
+            slot: Slot,
+            from: read::FootprintCursor,
+        } -> read::StaleFootprints;
+
+        /// The latest erasure of a user. `slot` is that of all erasures.
+        176 Erasure(slot) {
+            slot: Slot,
+            user: UserId,
+        } -> Option<ErasureProgress>;
+
+        /// The erasures that are not finished. `slot` is that of all erasures.
+        177 UnfinishedErasures(slot) {
+            slot: Slot,
+        } -> read::UnfinishedErasures;
 
         /// Like [`RewriteSegments`], for a part of that work.
         172 CompactSegments(slots) {

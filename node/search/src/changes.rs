@@ -26,7 +26,7 @@ pub(super) struct SenderErasure {
     pub senders: Vec<String>,
     /// Their words must also leave the files.
     pub compacts: bool,
-    pub done: oneshot::Sender<anyhow::Result<()>>,
+    pub done: oneshot::Sender<()>,
 }
 
 #[derive(Debug, Default)]

@@ -88,7 +88,7 @@ impl History {
         }
     }
 
-    /// Forgets a slot that is complete, or has left the index.
+    /// Removes a slot that is complete, or has left the index.
     pub fn remove(&mut self, slot: Slot) {
         self.rounds.remove(&slot);
         self.position.take_if(|(id, _)| id.slot() == slot);

@@ -43,7 +43,9 @@ use carillon_core::tiers::OffloadedRange;
 use carillon_core::timeline::system_message::is_trimming;
 use carillon_core::{ConversationId, Seq, ShardId, Slot, SlotRange, TimestampMs};
 use carillon_log::failpoint;
-use carillon_search_index::{Document, Index, Options, Part, SearchError, Writer, open};
+use carillon_search_index::{
+    Compaction, Document, Index, Options, Part, SearchError, Writer, open,
+};
 use carillon_store::{ShardReader, ShardSnapshot, Store, contain};
 use carillon_worker::LocalReplicas;
 use parking_lot::Mutex;
@@ -119,6 +121,8 @@ pub(super) struct Indexer {
     /// unrecorded changes, for example from before the start.
     caught_up: BTreeMap<ShardId, ShardPosition>,
     backlog: Backlog,
+    /// The compaction that erasures wait for.
+    compaction: Option<(Compaction, Vec<SenderErasure>)>,
     /// Documents that are not written yet.
     documents: Vec<Document>,
     /// Some changes are not committed.
@@ -168,6 +172,14 @@ fn committed_watermark(writer: &Writer) -> Result<IndexWatermark, SearchError> {
     Ok(watermark.unwrap_or_default())
 }
 
+/// Tells the callers that their erasures are done.
+fn confirm(erasures: Vec<SenderErasure>) {
+    for erasure in erasures {
+        // The caller may have left.
+        _ = erasure.done.send(());
+    }
+}
+
 impl Indexer {
     fn open(
         directory: &Path,
@@ -187,6 +199,7 @@ impl Indexer {
             has_more_old_messages: false,
             caught_up: BTreeMap::new(),
             backlog: Backlog::default(),
+            compaction: None,
             documents: Vec::new(),
             is_dirty: false,
             has_write_failed: false,
@@ -228,7 +241,7 @@ impl Indexer {
             });
             // After a failure the erasures are dropped, which gives their callers an error.
             let idle = match passed.and_then(|()| self.erase(erasures)) {
-                Ok(()) if self.has_more_old_messages => Duration::ZERO,
+                Ok(()) if self.has_more_old_messages || self.compaction.is_some() => Duration::ZERO,
                 Ok(()) if self.backlog.waits_since().is_some() => Duration::ZERO,
                 Ok(()) => CHECK_INTERVAL,
                 Err(error) => {
@@ -238,6 +251,7 @@ impl Indexer {
                     // The pass has taken the recorded changes and lost them. So all shards are read
                     // from their watermarks.
                     self.caught_up.clear();
+                    self.compaction = None;
                     RETRY_DELAY
                 }
             };
@@ -251,29 +265,38 @@ impl Indexer {
         }
     }
 
-    /// Removes senders. That includes messages whose removal the indexer has missed.
+    /// Removes senders, and continues the compaction. That includes messages whose removal the indexer
+    /// has missed.
     /// Call it only after a complete pass.
     fn erase(&mut self, erasures: Vec<SenderErasure>) -> anyhow::Result<()> {
-        if erasures.is_empty() {
-            return Ok(());
+        if !erasures.is_empty() {
+            for sender in erasures.iter().flat_map(|erasure| &erasure.senders) {
+                self.writer.remove_sender(sender);
+            }
+            self.writer.commit(&self.watermark.encode())?;
         }
-        for sender in erasures.iter().flat_map(|erasure| &erasure.senders) {
-            self.writer.remove_sender(sender);
+        let (compacting, done): (Vec<_>, _) = erasures.into_iter().partition(|one| one.compacts);
+        confirm(done);
+
+        if !compacting.is_empty() {
+            // One compaction serves all callers, so it begins again.
+            let mut waiting = self
+                .compaction
+                .take()
+                .map(|(_, waiting)| waiting)
+                .unwrap_or_default();
+            waiting.retain(|erasure| !erasure.done.is_closed());
+            waiting.extend(compacting);
+            self.compaction = Some((self.writer.begin_compaction()?, waiting));
         }
-        let watermark = self.watermark.encode();
-        let done = if erasures.iter().any(|erasure| erasure.compacts) {
-            self.writer.commit_and_compact(&watermark)
-        } else {
-            self.writer.commit(&watermark)
-        };
-        for erasure in erasures {
-            let result = done.as_ref().copied();
-            // The caller may have left.
-            _ = erasure
-                .done
-                .send(result.map_err(|error| anyhow::anyhow!("{error}")));
+        if let Some((mut compaction, waiting)) = self.compaction.take() {
+            if self.writer.compact(&mut compaction, COMMIT_INTERVAL)? {
+                confirm(waiting);
+            } else {
+                self.compaction = Some((compaction, waiting));
+            }
         }
-        Ok(done?)
+        Ok(())
     }
 
     /// Returns to the last commit. The pass then reads the messages since then again.

@@ -78,6 +78,17 @@ metrics! {
     }
 }
 
+/// Deletes the index that a node without search may have from earlier. Blocks the thread.
+///
+/// # Errors
+/// If the disk fails.
+pub fn delete_index(data_dir: &Path) -> std::io::Result<()> {
+    match std::fs::remove_dir_all(data_dir.join(DIRECTORY)) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        deleted => deleted,
+    }
+}
+
 /// What the committed index lacks.
 #[derive(Debug, Default)]
 struct Progress {
@@ -326,8 +337,8 @@ impl Search {
         result.unwrap_or_else(|error| Err(std::io::Error::other(error).into()))
     }
 
-    /// Removes all messages of erased users from the index, and with `compacts` their words from
-    /// its files. New messages wait for the index meanwhile.
+    /// Removes all messages of erased users from the index, and with `compacts` the words of all
+    /// removed messages from its files.
     ///
     /// # Errors
     /// If the index cannot be updated.
@@ -347,11 +358,7 @@ impl Search {
             result = result => result.ok(),
             () = closes => None,
         };
-        result.unwrap_or_else(|| {
-            Err(anyhow::anyhow!(
-                "the indexer has failed; see the node's log"
-            ))
-        })
+        result.ok_or_else(|| anyhow::anyhow!("the indexer has failed; see the node's log"))
     }
 
     /// Closes the index cleanly, so that the next start need not check it.

@@ -121,7 +121,10 @@ async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, 
         let Some(first) = missing.first() else {
             // These answers serve the deletion of a user's messages, which must know of gaps.
             match &mut answer.result {
-                Ok(AnswerKind::MessagesBySender(page)) => page.ranges_lost = ranges_lost,
+                Ok(AnswerKind::MessagesBySender(page) | AnswerKind::LeftAtFootprint(page)) => {
+                    page.ranges_lost = ranges_lost;
+                }
+                Ok(AnswerKind::StaleFootprints(page)) => page.ranges_lost = ranges_lost,
                 Ok(AnswerKind::SentSince(page)) => page.ranges_lost = ranges_lost,
                 _ => {}
             }

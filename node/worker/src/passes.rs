@@ -24,8 +24,6 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Time limit of a step. A step that exceeds it is repeated with less data.
-const STEP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// A step reads less after one that took longer, and more after one that took half of this.
 const STEP_TIME: Duration = Duration::from_secs(1);
 /// Limits of the data of a step, in bytes.
@@ -44,11 +42,26 @@ pub trait Pass: Send {
     /// Its name in the stored progress, and for operators.
     const KIND: PassKind;
 
+    /// Whether a pass begins when its [`Self::goal`] rises, and not by a schedule.
+    const IS_ON_DEMAND: bool = false;
+
+    /// Time limit of a step. A step that exceeds it is repeated with less data.
+    const STEP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
     /// Where a pass continues. The default is its beginning.
     type Position: Record + Default + Send;
 
-    /// The time from the end of a pass to the beginning of the next one.
+    /// The time from the end of a pass to the beginning of the next one. For a pass on demand, the time
+    /// between two checks of its goal.
     fn interval(&self) -> Duration;
+
+    /// What a pass on demand would reach if it began now. One begins if the last has reached less.
+    ///
+    /// # Errors
+    /// The check is then repeated.
+    fn goal(&mut self) -> impl Future<Output = anyhow::Result<u64>> + Send {
+        std::future::ready(Ok(0))
+    }
 
     /// Does the next part of the work, and moves `position` behind it. Reads about `bytes_max`
     /// bytes, if it can choose. The future may be dropped at any point.
@@ -71,6 +84,11 @@ pub enum Step {
         percent: u8,
         /// How much the step has read from one disk or store. The next step waits accordingly.
         bytes: u64,
+    },
+    /// The pass waits for other work. The next step looks again after a pause.
+    Waiting {
+        /// How much of the pass is done.
+        percent: u8,
     },
     /// The pass is complete.
     Finished,
@@ -129,12 +147,15 @@ impl Passes {
     pub fn status(&self, kind: PassKind) -> PassStatus {
         let recorded = self.meta.borrow().passes.get(&kind).cloned();
         let own = self.own.lock().get(&kind).cloned().unwrap_or_default();
+        let is_unused = own.progress == PassProgress::default();
         match recorded {
             // Another leader has continued the pass.
-            Some(progress) if progress.changed_at > own.progress.changed_at => PassStatus {
-                progress,
-                error: None,
-            },
+            Some(progress) if is_unused || progress.changed_at > own.progress.changed_at => {
+                PassStatus {
+                    progress,
+                    error: None,
+                }
+            }
             _ => own,
         }
     }
@@ -157,25 +178,27 @@ impl Passes {
         let retry_delay = interval.mul_f64(SOON).min(RETRY_DELAY_MAX);
         let mut pace = Pace::new(self.bytes_per_s);
         loop {
-            let wait = self.time_until_due(P::KIND, interval);
-            let pause = if !wait.is_zero() {
+            let is_running = self.status(P::KIND).progress.running.is_some();
+            let pause = if !is_running
+                && !P::IS_ON_DEMAND
+                && let Some(wait) = self.time_until_due(P::KIND, interval)
+            {
                 // Look again afterwards: another leader may have run the pass meanwhile.
-                wait
-            } else if may_run().await {
-                self.step(&mut pass, &mut pace).await.unwrap_or(retry_delay)
+                Some(wait)
+            } else if !may_run().await {
+                None
+            } else if is_running {
+                self.step(&mut pass, &mut pace).await
             } else {
-                retry_delay
+                self.begin(&mut pass).await
             };
-            sleep(pause).await;
+            sleep(pause.unwrap_or(retry_delay)).await;
         }
     }
 
-    /// Zero while a pass is due or runs.
-    fn time_until_due(&self, kind: PassKind, interval: Duration) -> Duration {
+    /// `None` if the next pass is due.
+    fn time_until_due(&self, kind: PassKind, interval: Duration) -> Option<Duration> {
         let progress = self.status(kind).progress;
-        if progress.running.is_some() {
-            return Duration::ZERO;
-        }
         // The random time keeps the first passes of the nodes apart.
         let first = || clock::after(interval.mul_f64(SOON * rand::random_range(0.5..1.0)));
         // The interval may have become shorter, or the clock may have gone back.
@@ -184,20 +207,32 @@ impl Passes {
             self.update(kind, |status| status.progress.due_at = Some(due_at));
         }
         let left_ms = due_at.0.saturating_sub(clock::now().0);
-        Duration::from_millis(u64::try_from(left_ms).unwrap_or(0))
+        (left_ms > 0).then(|| Duration::from_millis(left_ms.unsigned_abs()))
     }
 
-    /// Makes one step, and records its result. Returns the pause before the next; `None` if it failed.
+    /// Begins a pass, unless it is on demand and has reached its goal. Returns the pause before the next
+    /// step or check; `None` if this one has failed.
+    async fn begin<P: Pass>(&self, pass: &mut P) -> Option<Duration> {
+        let goal = pass.goal().await.ok()?;
+        if P::IS_ON_DEMAND && goal <= self.status(P::KIND).progress.reached {
+            return Some(pass.interval());
+        }
+        self.update(P::KIND, |status| status.progress.begin(goal, clock::now()));
+        Some(Duration::ZERO)
+    }
+
+    /// Makes one step, and records its result. Returns the pause before the next; `None` if it has failed,
+    /// or waits.
     async fn step<P: Pass>(&self, pass: &mut P, pace: &mut Pace) -> Option<Duration> {
-        self.update(P::KIND, |status| status.progress.begin(clock::now()));
         let before = self.status(P::KIND).progress.running.unwrap_or_default();
         // The empty position of a new pass does not decode, and neither may that of another release.
         let mut position = P::Position::decode_slice(&before.position).unwrap_or_default();
         let from = position.encoded();
 
         let began = Instant::now();
-        let result = timeout(STEP_TIMEOUT, pass.step(&mut position, pace.bytes_max)).await;
-        let result = result.unwrap_or_else(|_| Err(anyhow!("it took over {STEP_TIMEOUT:?}")));
+        let limit = P::STEP_TIMEOUT;
+        let result = timeout(limit, pass.step(&mut position, pace.bytes_max)).await;
+        let result = result.unwrap_or_else(|_| Err(anyhow!("it took over {limit:?}")));
         let took = began.elapsed();
         pace.adapt(took);
 
@@ -209,18 +244,22 @@ impl Passes {
         }
         self.update(P::KIND, |status| {
             let progress = &mut status.progress;
+            let next_due_at = (!P::IS_ON_DEMAND).then(|| clock::after(pass.interval()));
+            let percent = match result {
+                Ok(Step::Advanced { percent, .. } | Step::Waiting { percent }) => percent,
+                _ => before.percent,
+            };
             match result {
-                Ok(Step::Finished) => progress.finish(now, Some(clock::after(pass.interval()))),
-                Ok(Step::Advanced { percent, .. }) => {
-                    progress.advance(reached.into(), percent, now)
-                }
-                Err(_) if reached != from => progress.advance(reached.into(), before.percent, now),
-                Err(_) => {}
+                Ok(Step::Finished) => progress.finish(now, next_due_at),
+                Err(_) | Ok(Step::Waiting { .. })
+                    if reached == from && percent == before.percent => {}
+                _ => progress.advance(reached.into(), percent, now),
             }
             status.error = error;
         });
         match result.ok()? {
             Step::Advanced { bytes, .. } => Some(pace.pause_after(bytes, took)),
+            Step::Waiting { .. } => None,
             Step::Finished => Some(Duration::ZERO),
         }
     }

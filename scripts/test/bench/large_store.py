@@ -7,6 +7,7 @@ import contextlib
 import functools
 import json
 import os
+import random
 import re
 import shutil
 import tempfile
@@ -29,6 +30,7 @@ STEADY_SHARE, STEADY_TTL_SHARE = 0.7, 1 / 60
 # Its capacity is the lowest of this many windows, which span two compactions of level 0.
 STEADY_CAPACITY_WINDOWS = 16
 OPERATION_LIMIT_S = 3600
+ERASED_USERS = 20
 # A node is at rest below this number of cores.
 REST_CORES, REST_WINDOW_S, REST_LIMIT_S = 0.2, 0.5, 600
 # The rate limit of moves and backups. It is so high that the measurement shows the store, and not the limit.
@@ -115,6 +117,10 @@ class Node:
     def admin(self, *words):
         command = [self.options.binaries / "carillon", "--endpoint", self.cluster.address(CLIENT, 1), "-o", "json"]
         return servers.output_of(*command, "admin", *map(str, words), timeout=OPERATION_LIMIT_S)
+
+    def call(self, method, **request):
+        command = [self.options.binaries / "carillon", "--endpoint", self.cluster.address(CLIENT, 1), "-o", "json"]
+        return json.loads(servers.output_of(*command, "call", f"Backend.{method}", json.dumps(request)))
 
     def metrics(self):
         lines = re.findall(r"^carillon_(\S+) (\S+)$", self.cluster.get(1, "/metrics"), re.MULTILINE)
@@ -247,9 +253,14 @@ def backup(node):
 
 
 def erasure(node):
+    """Erases users one after the other, as an app does. The deadline's pass does not begin."""
     with node.measuring() as report:
-        node.admin("erase-user", "user-1", "--confirm", "user-1")
-    return report
+        for user in random.sample(range(node.users), ERASED_USERS):
+            state = node.call("EraseUser", user_id=f"user-{user}")["erasure"]["state"]
+            while state == "ERASURE_STATE_RUNNING":
+                time.sleep(REST_WINDOW_S)
+                state = node.call("GetErasure", user_id=f"user-{user}")["erasure"]["state"]
+    return {name: value / ERASED_USERS for name, value in report.items()}
 
 
 def steady_ttl_s(options):

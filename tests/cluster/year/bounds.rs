@@ -72,6 +72,10 @@ fn key_bounds(live: &Ledger) -> Vec<(u8, &'static str, u64)> {
     let (ids, rows) = (live.timelines.len() as u64, rows.sum::<u64>() + thread_rows);
     // Only the calls of the last day have any.
     let steps = 10 * users;
+    // One for each writer of a block, and for each text and each consent record with its users.
+    let written_blocks =
+        live.sum(|_, of| (of.members + of.outsiders) * (2 + live.retained(of) / 256));
+    let footprints = written_blocks + groups + 2 * (directs + group_members + outsiders + reports);
     bounds! {
         // The id of a deleted group stays taken, and a former member's row rejects late deliveries.
         CONVERSATION_INFO | CONVERSATION_HEAD | OWNER | ACTIVE => ids,
@@ -114,7 +118,9 @@ fn key_bounds(live: &Ledger) -> Vec<(u8, &'static str, u64)> {
         AUDIT => audited,
         JOB => 2 * active + inbox_pages + ranges + 2 * files + reports + audited + thread_rows + threads + steps,
         // One for each shard at most.
-        ROLE | FILTERS | LAST_ERASURE => 2,
+        ROLE | FILTERS | LAST_ERASURE | FILE_REWRITE => 2,
+        ERASURE | HIDDEN_ERASURE => live.today / MONTH_DAYS,
+        FOOTPRINT => footprints,
         LAST_COMMANDS | EXPIRED_STEPS => u64::from(carillon_core::SLOTS),
         STEP => steps,
         // These users create none.

@@ -654,6 +654,26 @@ spec:
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
         expr: carillon:problems{kind="SegmentLost"}
+      - alert: CarillonPassOverdue
+        annotations:
+          description: Run carillon admin status. It names the affected nodes and shards,
+            and says what to do.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
+            $labels.kind }}.md
+          summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
+            }}'
+        expr: carillon:problems{kind="PassOverdue"}
+        for: 15m
+      - alert: CarillonErasureOverdue
+        annotations:
+          description: Run carillon admin status. It names the affected nodes and shards,
+            and says what to do.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
+            $labels.kind }}.md
+          summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
+            }}'
+        expr: carillon:problems{kind="ErasureOverdue"}
+        for: 15m
       - alert: CarillonColdTierFailing
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,

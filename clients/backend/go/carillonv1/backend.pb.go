@@ -141,6 +141,63 @@ func (DeliveryCause) EnumDescriptor() ([]byte, []int) {
 	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{0}
 }
 
+// How far the erasure of a user is.
+type ErasureState int32
+
+const (
+	// Not set.
+	ErasureState_ERASURE_STATE_UNSPECIFIED ErasureState = 0
+	// The account is deleted, and the cluster deletes the user's messages and files.
+	ErasureState_ERASURE_STATE_RUNNING ErasureState = 1
+	// No answer has the user's data. Files of the cluster may still have its bytes.
+	ErasureState_ERASURE_STATE_HIDDEN ErasureState = 2
+	// No file of a node or of the cold tier has the data. Older backups and the log archive may.
+	ErasureState_ERASURE_STATE_FINISHED ErasureState = 3
+)
+
+// Enum value maps for ErasureState.
+var (
+	ErasureState_name = map[int32]string{
+		0: "ERASURE_STATE_UNSPECIFIED",
+		1: "ERASURE_STATE_RUNNING",
+		2: "ERASURE_STATE_HIDDEN",
+		3: "ERASURE_STATE_FINISHED",
+	}
+	ErasureState_value = map[string]int32{
+		"ERASURE_STATE_UNSPECIFIED": 0,
+		"ERASURE_STATE_RUNNING":     1,
+		"ERASURE_STATE_HIDDEN":      2,
+		"ERASURE_STATE_FINISHED":    3,
+	}
+)
+
+func (x ErasureState) Enum() *ErasureState {
+	p := new(ErasureState)
+	*p = x
+	return p
+}
+
+func (x ErasureState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ErasureState) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_backend_proto_enumTypes[1].Descriptor()
+}
+
+func (ErasureState) Type() protoreflect.EnumType {
+	return &file_carillon_v1_backend_proto_enumTypes[1]
+}
+
+func (x ErasureState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ErasureState.Descriptor instead.
+func (ErasureState) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{1}
+}
+
 type DeliveryStep_Stage int32
 
 const (
@@ -192,11 +249,11 @@ func (x DeliveryStep_Stage) String() string {
 }
 
 func (DeliveryStep_Stage) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_backend_proto_enumTypes[1].Descriptor()
+	return file_carillon_v1_backend_proto_enumTypes[2].Descriptor()
 }
 
 func (DeliveryStep_Stage) Type() protoreflect.EnumType {
-	return &file_carillon_v1_backend_proto_enumTypes[1]
+	return &file_carillon_v1_backend_proto_enumTypes[2]
 }
 
 func (x DeliveryStep_Stage) Number() protoreflect.EnumNumber {
@@ -255,11 +312,11 @@ func (x DeliveryStep_Outcome) String() string {
 }
 
 func (DeliveryStep_Outcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_backend_proto_enumTypes[2].Descriptor()
+	return file_carillon_v1_backend_proto_enumTypes[3].Descriptor()
 }
 
 func (DeliveryStep_Outcome) Type() protoreflect.EnumType {
-	return &file_carillon_v1_backend_proto_enumTypes[2]
+	return &file_carillon_v1_backend_proto_enumTypes[3]
 }
 
 func (x DeliveryStep_Outcome) Number() protoreflect.EnumNumber {
@@ -327,11 +384,11 @@ func (x WebhookResult_Outcome) String() string {
 }
 
 func (WebhookResult_Outcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_backend_proto_enumTypes[3].Descriptor()
+	return file_carillon_v1_backend_proto_enumTypes[4].Descriptor()
 }
 
 func (WebhookResult_Outcome) Type() protoreflect.EnumType {
-	return &file_carillon_v1_backend_proto_enumTypes[3]
+	return &file_carillon_v1_backend_proto_enumTypes[4]
 }
 
 func (x WebhookResult_Outcome) Number() protoreflect.EnumNumber {
@@ -340,7 +397,7 @@ func (x WebhookResult_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WebhookResult_Outcome.Descriptor instead.
 func (WebhookResult_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{51, 0}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{56, 0}
 }
 
 type RecentError_Kind int32
@@ -395,11 +452,11 @@ func (x RecentError_Kind) String() string {
 }
 
 func (RecentError_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_backend_proto_enumTypes[4].Descriptor()
+	return file_carillon_v1_backend_proto_enumTypes[5].Descriptor()
 }
 
 func (RecentError_Kind) Type() protoreflect.EnumType {
-	return &file_carillon_v1_backend_proto_enumTypes[4]
+	return &file_carillon_v1_backend_proto_enumTypes[5]
 }
 
 func (x RecentError_Kind) Number() protoreflect.EnumNumber {
@@ -408,7 +465,7 @@ func (x RecentError_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RecentError_Kind.Descriptor instead.
 func (RecentError_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{54, 0}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{59, 0}
 }
 
 // A user as the application backend sees them.
@@ -2306,6 +2363,277 @@ func (x *ReactivateUserResponse) GetUser() *User {
 	return nil
 }
 
+type EraseUserRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The user.
+	UserId        string `protobuf:"bytes,1,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseUserRequest) Reset() {
+	*x = EraseUserRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseUserRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseUserRequest) ProtoMessage() {}
+
+func (x *EraseUserRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseUserRequest.ProtoReflect.Descriptor instead.
+func (*EraseUserRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *EraseUserRequest) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+type EraseUserResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The erasure when the call ends.
+	Erasure       *Erasure `protobuf:"bytes,1,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseUserResponse) Reset() {
+	*x = EraseUserResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseUserResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseUserResponse) ProtoMessage() {}
+
+func (x *EraseUserResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseUserResponse.ProtoReflect.Descriptor instead.
+func (*EraseUserResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *EraseUserResponse) GetErasure() *Erasure {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
+}
+
+type GetErasureRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The user.
+	UserId        string `protobuf:"bytes,1,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetErasureRequest) Reset() {
+	*x = GetErasureRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetErasureRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetErasureRequest) ProtoMessage() {}
+
+func (x *GetErasureRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetErasureRequest.ProtoReflect.Descriptor instead.
+func (*GetErasureRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *GetErasureRequest) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+type GetErasureResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The user's latest erasure.
+	Erasure       *Erasure `protobuf:"bytes,1,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetErasureResponse) Reset() {
+	*x = GetErasureResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetErasureResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetErasureResponse) ProtoMessage() {}
+
+func (x *GetErasureResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetErasureResponse.ProtoReflect.Descriptor instead.
+func (*GetErasureResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *GetErasureResponse) GetErasure() *Erasure {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
+}
+
+// The progress of the erasure of a user. All times are milliseconds since the Unix epoch.
+type Erasure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The user.
+	UserId string `protobuf:"bytes,1,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	// How far it is.
+	State ErasureState `protobuf:"varint,2,opt,name=state,proto3,enum=carillon.v1.ErasureState" json:"state,omitempty"`
+	// When it was requested.
+	RequestedAtMs int64 `protobuf:"varint,3,opt,name=requested_at_ms,json=requestedAtMs,proto3" json:"requested_at_ms,omitempty"`
+	// When the data had left all answers; 0 until then.
+	HiddenAtMs int64 `protobuf:"varint,4,opt,name=hidden_at_ms,json=hiddenAtMs,proto3" json:"hidden_at_ms,omitempty"`
+	// When the data had left all files; 0 until then.
+	FinishedAtMs int64 `protobuf:"varint,5,opt,name=finished_at_ms,json=finishedAtMs,proto3" json:"finished_at_ms,omitempty"`
+	// When it must be finished, by the operator's `store.erasure_deadline`.
+	DeadlineMs    int64 `protobuf:"varint,6,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Erasure) Reset() {
+	*x = Erasure{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Erasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Erasure) ProtoMessage() {}
+
+func (x *Erasure) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
+func (*Erasure) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *Erasure) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+func (x *Erasure) GetState() ErasureState {
+	if x != nil {
+		return x.State
+	}
+	return ErasureState_ERASURE_STATE_UNSPECIFIED
+}
+
+func (x *Erasure) GetRequestedAtMs() int64 {
+	if x != nil {
+		return x.RequestedAtMs
+	}
+	return 0
+}
+
+func (x *Erasure) GetHiddenAtMs() int64 {
+	if x != nil {
+		return x.HiddenAtMs
+	}
+	return 0
+}
+
+func (x *Erasure) GetFinishedAtMs() int64 {
+	if x != nil {
+		return x.FinishedAtMs
+	}
+	return 0
+}
+
+func (x *Erasure) GetDeadlineMs() int64 {
+	if x != nil {
+		return x.DeadlineMs
+	}
+	return 0
+}
+
 type DeleteUserRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The user.
@@ -2316,7 +2644,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[28]
+	mi := &file_carillon_v1_backend_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2328,7 +2656,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[28]
+	mi := &file_carillon_v1_backend_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2341,7 +2669,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{28}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DeleteUserRequest) GetUserId() string {
@@ -2361,7 +2689,7 @@ type DeleteUserResponse struct {
 
 func (x *DeleteUserResponse) Reset() {
 	*x = DeleteUserResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[29]
+	mi := &file_carillon_v1_backend_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2373,7 +2701,7 @@ func (x *DeleteUserResponse) String() string {
 func (*DeleteUserResponse) ProtoMessage() {}
 
 func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[29]
+	mi := &file_carillon_v1_backend_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2386,7 +2714,7 @@ func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserResponse.ProtoReflect.Descriptor instead.
 func (*DeleteUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{29}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DeleteUserResponse) GetUser() *User {
@@ -2406,7 +2734,7 @@ type SignOutUserRequest struct {
 
 func (x *SignOutUserRequest) Reset() {
 	*x = SignOutUserRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[30]
+	mi := &file_carillon_v1_backend_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2418,7 +2746,7 @@ func (x *SignOutUserRequest) String() string {
 func (*SignOutUserRequest) ProtoMessage() {}
 
 func (x *SignOutUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[30]
+	mi := &file_carillon_v1_backend_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2431,7 +2759,7 @@ func (x *SignOutUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignOutUserRequest.ProtoReflect.Descriptor instead.
 func (*SignOutUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{30}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SignOutUserRequest) GetUserId() string {
@@ -2449,7 +2777,7 @@ type SignOutUserResponse struct {
 
 func (x *SignOutUserResponse) Reset() {
 	*x = SignOutUserResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[31]
+	mi := &file_carillon_v1_backend_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2461,7 +2789,7 @@ func (x *SignOutUserResponse) String() string {
 func (*SignOutUserResponse) ProtoMessage() {}
 
 func (x *SignOutUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[31]
+	mi := &file_carillon_v1_backend_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2474,7 +2802,7 @@ func (x *SignOutUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignOutUserResponse.ProtoReflect.Descriptor instead.
 func (*SignOutUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{31}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{36}
 }
 
 type RevokeTokensRequest struct {
@@ -2492,7 +2820,7 @@ type RevokeTokensRequest struct {
 
 func (x *RevokeTokensRequest) Reset() {
 	*x = RevokeTokensRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[32]
+	mi := &file_carillon_v1_backend_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2504,7 +2832,7 @@ func (x *RevokeTokensRequest) String() string {
 func (*RevokeTokensRequest) ProtoMessage() {}
 
 func (x *RevokeTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[32]
+	mi := &file_carillon_v1_backend_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2517,7 +2845,7 @@ func (x *RevokeTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokensRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokensRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{32}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RevokeTokensRequest) GetUserId() string {
@@ -2544,7 +2872,7 @@ type RevokeTokensResponse struct {
 
 func (x *RevokeTokensResponse) Reset() {
 	*x = RevokeTokensResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[33]
+	mi := &file_carillon_v1_backend_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2556,7 +2884,7 @@ func (x *RevokeTokensResponse) String() string {
 func (*RevokeTokensResponse) ProtoMessage() {}
 
 func (x *RevokeTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[33]
+	mi := &file_carillon_v1_backend_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2569,7 +2897,7 @@ func (x *RevokeTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokensResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokensResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{33}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RevokeTokensResponse) GetUser() *User {
@@ -2600,7 +2928,7 @@ type ImportMessagesRequest struct {
 
 func (x *ImportMessagesRequest) Reset() {
 	*x = ImportMessagesRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[34]
+	mi := &file_carillon_v1_backend_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2612,7 +2940,7 @@ func (x *ImportMessagesRequest) String() string {
 func (*ImportMessagesRequest) ProtoMessage() {}
 
 func (x *ImportMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[34]
+	mi := &file_carillon_v1_backend_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2625,7 +2953,7 @@ func (x *ImportMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ImportMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{34}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ImportMessagesRequest) GetConversationId() string {
@@ -2680,7 +3008,7 @@ type ImportedMessage struct {
 
 func (x *ImportedMessage) Reset() {
 	*x = ImportedMessage{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[35]
+	mi := &file_carillon_v1_backend_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2692,7 +3020,7 @@ func (x *ImportedMessage) String() string {
 func (*ImportedMessage) ProtoMessage() {}
 
 func (x *ImportedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[35]
+	mi := &file_carillon_v1_backend_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2705,7 +3033,7 @@ func (x *ImportedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedMessage.ProtoReflect.Descriptor instead.
 func (*ImportedMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{35}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ImportedMessage) GetSenderId() string {
@@ -2781,7 +3109,7 @@ type ImportMessagesResponse struct {
 
 func (x *ImportMessagesResponse) Reset() {
 	*x = ImportMessagesResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[36]
+	mi := &file_carillon_v1_backend_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2793,7 +3121,7 @@ func (x *ImportMessagesResponse) String() string {
 func (*ImportMessagesResponse) ProtoMessage() {}
 
 func (x *ImportMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[36]
+	mi := &file_carillon_v1_backend_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2806,7 +3134,7 @@ func (x *ImportMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ImportMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{36}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ImportMessagesResponse) GetLastSeq() uint64 {
@@ -2829,7 +3157,7 @@ type ImportAnnotationsRequest struct {
 
 func (x *ImportAnnotationsRequest) Reset() {
 	*x = ImportAnnotationsRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[37]
+	mi := &file_carillon_v1_backend_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2841,7 +3169,7 @@ func (x *ImportAnnotationsRequest) String() string {
 func (*ImportAnnotationsRequest) ProtoMessage() {}
 
 func (x *ImportAnnotationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[37]
+	mi := &file_carillon_v1_backend_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2854,7 +3182,7 @@ func (x *ImportAnnotationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportAnnotationsRequest.ProtoReflect.Descriptor instead.
 func (*ImportAnnotationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{37}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ImportAnnotationsRequest) GetConversationId() string {
@@ -2888,7 +3216,7 @@ type ImportedAnnotation struct {
 
 func (x *ImportedAnnotation) Reset() {
 	*x = ImportedAnnotation{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[38]
+	mi := &file_carillon_v1_backend_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2900,7 +3228,7 @@ func (x *ImportedAnnotation) String() string {
 func (*ImportedAnnotation) ProtoMessage() {}
 
 func (x *ImportedAnnotation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[38]
+	mi := &file_carillon_v1_backend_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2913,7 +3241,7 @@ func (x *ImportedAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedAnnotation.ProtoReflect.Descriptor instead.
 func (*ImportedAnnotation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{38}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ImportedAnnotation) GetSeq() uint64 {
@@ -2955,7 +3283,7 @@ type ImportAnnotationsResponse struct {
 
 func (x *ImportAnnotationsResponse) Reset() {
 	*x = ImportAnnotationsResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[39]
+	mi := &file_carillon_v1_backend_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2967,7 +3295,7 @@ func (x *ImportAnnotationsResponse) String() string {
 func (*ImportAnnotationsResponse) ProtoMessage() {}
 
 func (x *ImportAnnotationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[39]
+	mi := &file_carillon_v1_backend_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2980,7 +3308,7 @@ func (x *ImportAnnotationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportAnnotationsResponse.ProtoReflect.Descriptor instead.
 func (*ImportAnnotationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{39}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ImportAnnotationsResponse) GetRejected() []*RejectedAnnotation {
@@ -3002,7 +3330,7 @@ type RejectedAnnotation struct {
 
 func (x *RejectedAnnotation) Reset() {
 	*x = RejectedAnnotation{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[40]
+	mi := &file_carillon_v1_backend_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3014,7 +3342,7 @@ func (x *RejectedAnnotation) String() string {
 func (*RejectedAnnotation) ProtoMessage() {}
 
 func (x *RejectedAnnotation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[40]
+	mi := &file_carillon_v1_backend_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3027,7 +3355,7 @@ func (x *RejectedAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectedAnnotation.ProtoReflect.Descriptor instead.
 func (*RejectedAnnotation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{40}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RejectedAnnotation) GetIndex() uint32 {
@@ -3057,7 +3385,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[41]
+	mi := &file_carillon_v1_backend_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3069,7 +3397,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[41]
+	mi := &file_carillon_v1_backend_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3082,7 +3410,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{41}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListDeadLettersRequest) GetPageSize() uint32 {
@@ -3111,7 +3439,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[42]
+	mi := &file_carillon_v1_backend_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3123,7 +3451,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[42]
+	mi := &file_carillon_v1_backend_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3136,7 +3464,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{42}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListDeadLettersResponse) GetEvents() []*DeadLetter {
@@ -3170,7 +3498,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[43]
+	mi := &file_carillon_v1_backend_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3182,7 +3510,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[43]
+	mi := &file_carillon_v1_backend_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3195,7 +3523,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{43}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DeadLetter) GetEvent() *WebhookEvent {
@@ -3230,7 +3558,7 @@ type DeleteDeadLettersRequest struct {
 
 func (x *DeleteDeadLettersRequest) Reset() {
 	*x = DeleteDeadLettersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[44]
+	mi := &file_carillon_v1_backend_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3242,7 +3570,7 @@ func (x *DeleteDeadLettersRequest) String() string {
 func (*DeleteDeadLettersRequest) ProtoMessage() {}
 
 func (x *DeleteDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[44]
+	mi := &file_carillon_v1_backend_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3255,7 +3583,7 @@ func (x *DeleteDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{44}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DeleteDeadLettersRequest) GetIds() []string {
@@ -3273,7 +3601,7 @@ type DeleteDeadLettersResponse struct {
 
 func (x *DeleteDeadLettersResponse) Reset() {
 	*x = DeleteDeadLettersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[45]
+	mi := &file_carillon_v1_backend_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3285,7 +3613,7 @@ func (x *DeleteDeadLettersResponse) String() string {
 func (*DeleteDeadLettersResponse) ProtoMessage() {}
 
 func (x *DeleteDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[45]
+	mi := &file_carillon_v1_backend_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3298,7 +3626,7 @@ func (x *DeleteDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*DeleteDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{45}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{50}
 }
 
 type RetryDeadLettersRequest struct {
@@ -3311,7 +3639,7 @@ type RetryDeadLettersRequest struct {
 
 func (x *RetryDeadLettersRequest) Reset() {
 	*x = RetryDeadLettersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[46]
+	mi := &file_carillon_v1_backend_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3323,7 +3651,7 @@ func (x *RetryDeadLettersRequest) String() string {
 func (*RetryDeadLettersRequest) ProtoMessage() {}
 
 func (x *RetryDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[46]
+	mi := &file_carillon_v1_backend_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3336,7 +3664,7 @@ func (x *RetryDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*RetryDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{46}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RetryDeadLettersRequest) GetIds() []string {
@@ -3356,7 +3684,7 @@ type RetryDeadLettersResponse struct {
 
 func (x *RetryDeadLettersResponse) Reset() {
 	*x = RetryDeadLettersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[47]
+	mi := &file_carillon_v1_backend_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3368,7 +3696,7 @@ func (x *RetryDeadLettersResponse) String() string {
 func (*RetryDeadLettersResponse) ProtoMessage() {}
 
 func (x *RetryDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[47]
+	mi := &file_carillon_v1_backend_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3381,7 +3709,7 @@ func (x *RetryDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*RetryDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{47}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RetryDeadLettersResponse) GetEvents() []*RetriedDeadLetter {
@@ -3404,7 +3732,7 @@ type RetriedDeadLetter struct {
 
 func (x *RetriedDeadLetter) Reset() {
 	*x = RetriedDeadLetter{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[48]
+	mi := &file_carillon_v1_backend_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3416,7 +3744,7 @@ func (x *RetriedDeadLetter) String() string {
 func (*RetriedDeadLetter) ProtoMessage() {}
 
 func (x *RetriedDeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[48]
+	mi := &file_carillon_v1_backend_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3429,7 +3757,7 @@ func (x *RetriedDeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetriedDeadLetter.ProtoReflect.Descriptor instead.
 func (*RetriedDeadLetter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{48}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RetriedDeadLetter) GetId() string {
@@ -3454,7 +3782,7 @@ type TestWebhookRequest struct {
 
 func (x *TestWebhookRequest) Reset() {
 	*x = TestWebhookRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[49]
+	mi := &file_carillon_v1_backend_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3466,7 +3794,7 @@ func (x *TestWebhookRequest) String() string {
 func (*TestWebhookRequest) ProtoMessage() {}
 
 func (x *TestWebhookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[49]
+	mi := &file_carillon_v1_backend_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3479,7 +3807,7 @@ func (x *TestWebhookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestWebhookRequest.ProtoReflect.Descriptor instead.
 func (*TestWebhookRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{49}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{54}
 }
 
 type TestWebhookResponse struct {
@@ -3494,7 +3822,7 @@ type TestWebhookResponse struct {
 
 func (x *TestWebhookResponse) Reset() {
 	*x = TestWebhookResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[50]
+	mi := &file_carillon_v1_backend_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3506,7 +3834,7 @@ func (x *TestWebhookResponse) String() string {
 func (*TestWebhookResponse) ProtoMessage() {}
 
 func (x *TestWebhookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[50]
+	mi := &file_carillon_v1_backend_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3519,7 +3847,7 @@ func (x *TestWebhookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestWebhookResponse.ProtoReflect.Descriptor instead.
 func (*TestWebhookResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{50}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *TestWebhookResponse) GetResult() *WebhookResult {
@@ -3555,7 +3883,7 @@ type WebhookResult struct {
 
 func (x *WebhookResult) Reset() {
 	*x = WebhookResult{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[51]
+	mi := &file_carillon_v1_backend_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3567,7 +3895,7 @@ func (x *WebhookResult) String() string {
 func (*WebhookResult) ProtoMessage() {}
 
 func (x *WebhookResult) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[51]
+	mi := &file_carillon_v1_backend_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3580,7 +3908,7 @@ func (x *WebhookResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookResult.ProtoReflect.Descriptor instead.
 func (*WebhookResult) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{51}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *WebhookResult) GetOutcome() WebhookResult_Outcome {
@@ -3634,7 +3962,7 @@ type ListRecentErrorsRequest struct {
 
 func (x *ListRecentErrorsRequest) Reset() {
 	*x = ListRecentErrorsRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[52]
+	mi := &file_carillon_v1_backend_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3646,7 +3974,7 @@ func (x *ListRecentErrorsRequest) String() string {
 func (*ListRecentErrorsRequest) ProtoMessage() {}
 
 func (x *ListRecentErrorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[52]
+	mi := &file_carillon_v1_backend_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3659,7 +3987,7 @@ func (x *ListRecentErrorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecentErrorsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecentErrorsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{52}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListRecentErrorsRequest) GetUserId() string {
@@ -3704,7 +4032,7 @@ type ListRecentErrorsResponse struct {
 
 func (x *ListRecentErrorsResponse) Reset() {
 	*x = ListRecentErrorsResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[53]
+	mi := &file_carillon_v1_backend_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3716,7 +4044,7 @@ func (x *ListRecentErrorsResponse) String() string {
 func (*ListRecentErrorsResponse) ProtoMessage() {}
 
 func (x *ListRecentErrorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[53]
+	mi := &file_carillon_v1_backend_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3729,7 +4057,7 @@ func (x *ListRecentErrorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecentErrorsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecentErrorsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{53}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ListRecentErrorsResponse) GetErrors() []*RecentError {
@@ -3788,7 +4116,7 @@ type RecentError struct {
 
 func (x *RecentError) Reset() {
 	*x = RecentError{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[54]
+	mi := &file_carillon_v1_backend_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3800,7 +4128,7 @@ func (x *RecentError) String() string {
 func (*RecentError) ProtoMessage() {}
 
 func (x *RecentError) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[54]
+	mi := &file_carillon_v1_backend_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3813,7 +4141,7 @@ func (x *RecentError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentError.ProtoReflect.Descriptor instead.
 func (*RecentError) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{54}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RecentError) GetKind() RecentError_Kind {
@@ -3910,7 +4238,7 @@ type CheckTokenRequest struct {
 
 func (x *CheckTokenRequest) Reset() {
 	*x = CheckTokenRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[55]
+	mi := &file_carillon_v1_backend_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3922,7 +4250,7 @@ func (x *CheckTokenRequest) String() string {
 func (*CheckTokenRequest) ProtoMessage() {}
 
 func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[55]
+	mi := &file_carillon_v1_backend_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3935,7 +4263,7 @@ func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTokenRequest.ProtoReflect.Descriptor instead.
 func (*CheckTokenRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{55}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CheckTokenRequest) GetToken() string {
@@ -3959,7 +4287,7 @@ type CheckTokenResponse struct {
 
 func (x *CheckTokenResponse) Reset() {
 	*x = CheckTokenResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[56]
+	mi := &file_carillon_v1_backend_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3971,7 +4299,7 @@ func (x *CheckTokenResponse) String() string {
 func (*CheckTokenResponse) ProtoMessage() {}
 
 func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[56]
+	mi := &file_carillon_v1_backend_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3984,7 +4312,7 @@ func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTokenResponse.ProtoReflect.Descriptor instead.
 func (*CheckTokenResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{56}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CheckTokenResponse) GetAccepted() bool {
@@ -4024,7 +4352,7 @@ type TokenCheck struct {
 
 func (x *TokenCheck) Reset() {
 	*x = TokenCheck{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[57]
+	mi := &file_carillon_v1_backend_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4036,7 +4364,7 @@ func (x *TokenCheck) String() string {
 func (*TokenCheck) ProtoMessage() {}
 
 func (x *TokenCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[57]
+	mi := &file_carillon_v1_backend_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4049,7 +4377,7 @@ func (x *TokenCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenCheck.ProtoReflect.Descriptor instead.
 func (*TokenCheck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{57}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *TokenCheck) GetName() string {
@@ -4097,7 +4425,7 @@ type SendNotificationRequest struct {
 
 func (x *SendNotificationRequest) Reset() {
 	*x = SendNotificationRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[58]
+	mi := &file_carillon_v1_backend_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4109,7 +4437,7 @@ func (x *SendNotificationRequest) String() string {
 func (*SendNotificationRequest) ProtoMessage() {}
 
 func (x *SendNotificationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[58]
+	mi := &file_carillon_v1_backend_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4122,7 +4450,7 @@ func (x *SendNotificationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendNotificationRequest.ProtoReflect.Descriptor instead.
 func (*SendNotificationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{58}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SendNotificationRequest) GetUserIds() []string {
@@ -4175,7 +4503,7 @@ type SendNotificationResponse struct {
 
 func (x *SendNotificationResponse) Reset() {
 	*x = SendNotificationResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[59]
+	mi := &file_carillon_v1_backend_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4187,7 +4515,7 @@ func (x *SendNotificationResponse) String() string {
 func (*SendNotificationResponse) ProtoMessage() {}
 
 func (x *SendNotificationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[59]
+	mi := &file_carillon_v1_backend_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4200,7 +4528,7 @@ func (x *SendNotificationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendNotificationResponse.ProtoReflect.Descriptor instead.
 func (*SendNotificationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{59}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{64}
 }
 
 type TestPushTargetsRequest struct {
@@ -4213,7 +4541,7 @@ type TestPushTargetsRequest struct {
 
 func (x *TestPushTargetsRequest) Reset() {
 	*x = TestPushTargetsRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[60]
+	mi := &file_carillon_v1_backend_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4225,7 +4553,7 @@ func (x *TestPushTargetsRequest) String() string {
 func (*TestPushTargetsRequest) ProtoMessage() {}
 
 func (x *TestPushTargetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[60]
+	mi := &file_carillon_v1_backend_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4238,7 +4566,7 @@ func (x *TestPushTargetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestPushTargetsRequest.ProtoReflect.Descriptor instead.
 func (*TestPushTargetsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{60}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *TestPushTargetsRequest) GetUserId() string {
@@ -4259,7 +4587,7 @@ type TestPushTargetsResponse struct {
 
 func (x *TestPushTargetsResponse) Reset() {
 	*x = TestPushTargetsResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[61]
+	mi := &file_carillon_v1_backend_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4271,7 +4599,7 @@ func (x *TestPushTargetsResponse) String() string {
 func (*TestPushTargetsResponse) ProtoMessage() {}
 
 func (x *TestPushTargetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[61]
+	mi := &file_carillon_v1_backend_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4284,7 +4612,7 @@ func (x *TestPushTargetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestPushTargetsResponse.ProtoReflect.Descriptor instead.
 func (*TestPushTargetsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{61}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *TestPushTargetsResponse) GetDevices() []*Device {
@@ -4444,7 +4772,24 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x15ReactivateUserRequest\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\"?\n" +
 	"\x16ReactivateUserResponse\x12%\n" +
-	"\x04user\x18\x01 \x01(\v2\x11.carillon.v1.UserR\x04user\",\n" +
+	"\x04user\x18\x01 \x01(\v2\x11.carillon.v1.UserR\x04user\"+\n" +
+	"\x10EraseUserRequest\x12\x17\n" +
+	"\auser_id\x18\x01 \x01(\tR\x06userId\"C\n" +
+	"\x11EraseUserResponse\x12.\n" +
+	"\aerasure\x18\x01 \x01(\v2\x14.carillon.v1.ErasureR\aerasure\",\n" +
+	"\x11GetErasureRequest\x12\x17\n" +
+	"\auser_id\x18\x01 \x01(\tR\x06userId\"D\n" +
+	"\x12GetErasureResponse\x12.\n" +
+	"\aerasure\x18\x01 \x01(\v2\x14.carillon.v1.ErasureR\aerasure\"\xe4\x01\n" +
+	"\aErasure\x12\x17\n" +
+	"\auser_id\x18\x01 \x01(\tR\x06userId\x12/\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x19.carillon.v1.ErasureStateR\x05state\x12&\n" +
+	"\x0frequested_at_ms\x18\x03 \x01(\x03R\rrequestedAtMs\x12 \n" +
+	"\fhidden_at_ms\x18\x04 \x01(\x03R\n" +
+	"hiddenAtMs\x12$\n" +
+	"\x0efinished_at_ms\x18\x05 \x01(\x03R\ffinishedAtMs\x12\x1f\n" +
+	"\vdeadline_ms\x18\x06 \x01(\x03R\n" +
+	"deadlineMs\",\n" +
 	"\x11DeleteUserRequest\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\";\n" +
 	"\x12DeleteUserResponse\x12%\n" +
@@ -4609,7 +4954,12 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x1fDELIVERY_CAUSE_NOT_ACKNOWLEDGED\x10\x0e\x12\x18\n" +
 	"\x14DELIVERY_CAUSE_MUTED\x10\x0f\x12!\n" +
 	"\x1dDELIVERY_CAUSE_NO_PUSH_TARGET\x10\x10\x12\x1e\n" +
-	"\x1aDELIVERY_CAUSE_PUSH_FAILED\x10\x112\xda\x13\n" +
+	"\x1aDELIVERY_CAUSE_PUSH_FAILED\x10\x11*~\n" +
+	"\fErasureState\x12\x1d\n" +
+	"\x19ERASURE_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15ERASURE_STATE_RUNNING\x10\x01\x12\x18\n" +
+	"\x14ERASURE_STATE_HIDDEN\x10\x02\x12\x1a\n" +
+	"\x16ERASURE_STATE_FINISHED\x10\x032\x9a\x15\n" +
 	"\aBackend\x12g\n" +
 	"\vUpdateUsers\x12\x1f.carillon.v1.UpdateUsersRequest\x1a .carillon.v1.UpdateUsersResponse\"\x15\xca\xe5%\x11\b\x01:\rusers.user_id\x12`\n" +
 	"\bGetUsers\x12\x1c.carillon.v1.GetUsersRequest\x1a\x1d.carillon.v1.GetUsersResponse\"\x17\xca\xe5%\x10\b\x01\x12\x02\x01\x02:\buser_ids\x90\x02\x01\x12h\n" +
@@ -4623,7 +4973,10 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\aBanUser\x12\x1b.carillon.v1.BanUserRequest\x1a\x1c.carillon.v1.BanUserResponse\"\x12\xca\xe5%\x0e\b\x00\x12\x01\x02:\auser_id\x12m\n" +
 	"\x0eReactivateUser\x12\".carillon.v1.ReactivateUserRequest\x1a#.carillon.v1.ReactivateUserResponse\"\x12\xca\xe5%\x0e\b\x00\x12\x01\x02:\auser_id\x12^\n" +
 	"\n" +
-	"DeleteUser\x12\x1e.carillon.v1.DeleteUserRequest\x1a\x1f.carillon.v1.DeleteUserResponse\"\x0f\xca\xe5%\v\b\x00:\auser_id\x12d\n" +
+	"DeleteUser\x12\x1e.carillon.v1.DeleteUserRequest\x1a\x1f.carillon.v1.DeleteUserResponse\"\x0f\xca\xe5%\v\b\x00:\auser_id\x12[\n" +
+	"\tEraseUser\x12\x1d.carillon.v1.EraseUserRequest\x1a\x1e.carillon.v1.EraseUserResponse\"\x0f\xca\xe5%\v\b\x00:\auser_id\x12a\n" +
+	"\n" +
+	"GetErasure\x12\x1e.carillon.v1.GetErasureRequest\x1a\x1f.carillon.v1.GetErasureResponse\"\x12\xca\xe5%\v\b\x01:\auser_id\x90\x02\x01\x12d\n" +
 	"\vSignOutUser\x12\x1f.carillon.v1.SignOutUserRequest\x1a .carillon.v1.SignOutUserResponse\"\x12\xca\xe5%\x0e\b\x00\x12\x01\x02:\auser_id\x12g\n" +
 	"\fRevokeTokens\x12 .carillon.v1.RevokeTokensRequest\x1a!.carillon.v1.RevokeTokensResponse\"\x12\xca\xe5%\x0e\b\x00\x12\x01\x02:\auser_id\x12t\n" +
 	"\x0eImportMessages\x12\".carillon.v1.ImportMessagesRequest\x1a#.carillon.v1.ImportMessagesResponse\"\x19\xca\xe5%\x15\b\x00\x18\x03:\x0fconversation_id\x12}\n" +
@@ -4650,191 +5003,204 @@ func file_carillon_v1_backend_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_backend_proto_rawDescData
 }
 
-var file_carillon_v1_backend_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_carillon_v1_backend_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_carillon_v1_backend_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_carillon_v1_backend_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_carillon_v1_backend_proto_goTypes = []any{
 	(DeliveryCause)(0),                  // 0: carillon.v1.DeliveryCause
-	(DeliveryStep_Stage)(0),             // 1: carillon.v1.DeliveryStep.Stage
-	(DeliveryStep_Outcome)(0),           // 2: carillon.v1.DeliveryStep.Outcome
-	(WebhookResult_Outcome)(0),          // 3: carillon.v1.WebhookResult.Outcome
-	(RecentError_Kind)(0),               // 4: carillon.v1.RecentError.Kind
-	(*User)(nil),                        // 5: carillon.v1.User
-	(*Ban)(nil),                         // 6: carillon.v1.Ban
-	(*UpdateUsersRequest)(nil),          // 7: carillon.v1.UpdateUsersRequest
-	(*UserUpdate)(nil),                  // 8: carillon.v1.UserUpdate
-	(*LockedFields)(nil),                // 9: carillon.v1.LockedFields
-	(*UserTags)(nil),                    // 10: carillon.v1.UserTags
-	(*UpdateUsersResponse)(nil),         // 11: carillon.v1.UpdateUsersResponse
-	(*GetUsersRequest)(nil),             // 12: carillon.v1.GetUsersRequest
-	(*GetUsersResponse)(nil),            // 13: carillon.v1.GetUsersResponse
-	(*ShardLocation)(nil),               // 14: carillon.v1.ShardLocation
-	(*InspectUserRequest)(nil),          // 15: carillon.v1.InspectUserRequest
-	(*InspectUserResponse)(nil),         // 16: carillon.v1.InspectUserResponse
-	(*InspectedDevice)(nil),             // 17: carillon.v1.InspectedDevice
-	(*BadgeRow)(nil),                    // 18: carillon.v1.BadgeRow
-	(*InspectConversationRequest)(nil),  // 19: carillon.v1.InspectConversationRequest
-	(*InspectConversationResponse)(nil), // 20: carillon.v1.InspectConversationResponse
-	(*InspectedMember)(nil),             // 21: carillon.v1.InspectedMember
-	(*ExplainDeliveryRequest)(nil),      // 22: carillon.v1.ExplainDeliveryRequest
-	(*ExplainDeliveryResponse)(nil),     // 23: carillon.v1.ExplainDeliveryResponse
-	(*DeliveryStep)(nil),                // 24: carillon.v1.DeliveryStep
-	(*SearchUsersRequest)(nil),          // 25: carillon.v1.SearchUsersRequest
-	(*SearchUsersResponse)(nil),         // 26: carillon.v1.SearchUsersResponse
-	(*SearchGroupsRequest)(nil),         // 27: carillon.v1.SearchGroupsRequest
-	(*SearchGroupsResponse)(nil),        // 28: carillon.v1.SearchGroupsResponse
-	(*BanUserRequest)(nil),              // 29: carillon.v1.BanUserRequest
-	(*BanUserResponse)(nil),             // 30: carillon.v1.BanUserResponse
-	(*ReactivateUserRequest)(nil),       // 31: carillon.v1.ReactivateUserRequest
-	(*ReactivateUserResponse)(nil),      // 32: carillon.v1.ReactivateUserResponse
-	(*DeleteUserRequest)(nil),           // 33: carillon.v1.DeleteUserRequest
-	(*DeleteUserResponse)(nil),          // 34: carillon.v1.DeleteUserResponse
-	(*SignOutUserRequest)(nil),          // 35: carillon.v1.SignOutUserRequest
-	(*SignOutUserResponse)(nil),         // 36: carillon.v1.SignOutUserResponse
-	(*RevokeTokensRequest)(nil),         // 37: carillon.v1.RevokeTokensRequest
-	(*RevokeTokensResponse)(nil),        // 38: carillon.v1.RevokeTokensResponse
-	(*ImportMessagesRequest)(nil),       // 39: carillon.v1.ImportMessagesRequest
-	(*ImportedMessage)(nil),             // 40: carillon.v1.ImportedMessage
-	(*ImportMessagesResponse)(nil),      // 41: carillon.v1.ImportMessagesResponse
-	(*ImportAnnotationsRequest)(nil),    // 42: carillon.v1.ImportAnnotationsRequest
-	(*ImportedAnnotation)(nil),          // 43: carillon.v1.ImportedAnnotation
-	(*ImportAnnotationsResponse)(nil),   // 44: carillon.v1.ImportAnnotationsResponse
-	(*RejectedAnnotation)(nil),          // 45: carillon.v1.RejectedAnnotation
-	(*ListDeadLettersRequest)(nil),      // 46: carillon.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),     // 47: carillon.v1.ListDeadLettersResponse
-	(*DeadLetter)(nil),                  // 48: carillon.v1.DeadLetter
-	(*DeleteDeadLettersRequest)(nil),    // 49: carillon.v1.DeleteDeadLettersRequest
-	(*DeleteDeadLettersResponse)(nil),   // 50: carillon.v1.DeleteDeadLettersResponse
-	(*RetryDeadLettersRequest)(nil),     // 51: carillon.v1.RetryDeadLettersRequest
-	(*RetryDeadLettersResponse)(nil),    // 52: carillon.v1.RetryDeadLettersResponse
-	(*RetriedDeadLetter)(nil),           // 53: carillon.v1.RetriedDeadLetter
-	(*TestWebhookRequest)(nil),          // 54: carillon.v1.TestWebhookRequest
-	(*TestWebhookResponse)(nil),         // 55: carillon.v1.TestWebhookResponse
-	(*WebhookResult)(nil),               // 56: carillon.v1.WebhookResult
-	(*ListRecentErrorsRequest)(nil),     // 57: carillon.v1.ListRecentErrorsRequest
-	(*ListRecentErrorsResponse)(nil),    // 58: carillon.v1.ListRecentErrorsResponse
-	(*RecentError)(nil),                 // 59: carillon.v1.RecentError
-	(*CheckTokenRequest)(nil),           // 60: carillon.v1.CheckTokenRequest
-	(*CheckTokenResponse)(nil),          // 61: carillon.v1.CheckTokenResponse
-	(*TokenCheck)(nil),                  // 62: carillon.v1.TokenCheck
-	(*SendNotificationRequest)(nil),     // 63: carillon.v1.SendNotificationRequest
-	(*SendNotificationResponse)(nil),    // 64: carillon.v1.SendNotificationResponse
-	(*TestPushTargetsRequest)(nil),      // 65: carillon.v1.TestPushTargetsRequest
-	(*TestPushTargetsResponse)(nil),     // 66: carillon.v1.TestPushTargetsResponse
-	(*Profile)(nil),                     // 67: carillon.v1.Profile
-	(*ProfileUpdate)(nil),               // 68: carillon.v1.ProfileUpdate
-	(*Presence)(nil),                    // 69: carillon.v1.Presence
-	(*UserSettings)(nil),                // 70: carillon.v1.UserSettings
-	(*Device)(nil),                      // 71: carillon.v1.Device
-	(NotificationLevel)(0),              // 72: carillon.v1.NotificationLevel
-	(*Conversation)(nil),                // 73: carillon.v1.Conversation
-	(*Member)(nil),                      // 74: carillon.v1.Member
-	(*Content)(nil),                     // 75: carillon.v1.Content
-	(*Edit)(nil),                        // 76: carillon.v1.Edit
-	(*WebhookEvent)(nil),                // 77: carillon.v1.WebhookEvent
-	(*SearchRequest)(nil),               // 78: carillon.v1.SearchRequest
-	(*SearchResponse)(nil),              // 79: carillon.v1.SearchResponse
+	(ErasureState)(0),                   // 1: carillon.v1.ErasureState
+	(DeliveryStep_Stage)(0),             // 2: carillon.v1.DeliveryStep.Stage
+	(DeliveryStep_Outcome)(0),           // 3: carillon.v1.DeliveryStep.Outcome
+	(WebhookResult_Outcome)(0),          // 4: carillon.v1.WebhookResult.Outcome
+	(RecentError_Kind)(0),               // 5: carillon.v1.RecentError.Kind
+	(*User)(nil),                        // 6: carillon.v1.User
+	(*Ban)(nil),                         // 7: carillon.v1.Ban
+	(*UpdateUsersRequest)(nil),          // 8: carillon.v1.UpdateUsersRequest
+	(*UserUpdate)(nil),                  // 9: carillon.v1.UserUpdate
+	(*LockedFields)(nil),                // 10: carillon.v1.LockedFields
+	(*UserTags)(nil),                    // 11: carillon.v1.UserTags
+	(*UpdateUsersResponse)(nil),         // 12: carillon.v1.UpdateUsersResponse
+	(*GetUsersRequest)(nil),             // 13: carillon.v1.GetUsersRequest
+	(*GetUsersResponse)(nil),            // 14: carillon.v1.GetUsersResponse
+	(*ShardLocation)(nil),               // 15: carillon.v1.ShardLocation
+	(*InspectUserRequest)(nil),          // 16: carillon.v1.InspectUserRequest
+	(*InspectUserResponse)(nil),         // 17: carillon.v1.InspectUserResponse
+	(*InspectedDevice)(nil),             // 18: carillon.v1.InspectedDevice
+	(*BadgeRow)(nil),                    // 19: carillon.v1.BadgeRow
+	(*InspectConversationRequest)(nil),  // 20: carillon.v1.InspectConversationRequest
+	(*InspectConversationResponse)(nil), // 21: carillon.v1.InspectConversationResponse
+	(*InspectedMember)(nil),             // 22: carillon.v1.InspectedMember
+	(*ExplainDeliveryRequest)(nil),      // 23: carillon.v1.ExplainDeliveryRequest
+	(*ExplainDeliveryResponse)(nil),     // 24: carillon.v1.ExplainDeliveryResponse
+	(*DeliveryStep)(nil),                // 25: carillon.v1.DeliveryStep
+	(*SearchUsersRequest)(nil),          // 26: carillon.v1.SearchUsersRequest
+	(*SearchUsersResponse)(nil),         // 27: carillon.v1.SearchUsersResponse
+	(*SearchGroupsRequest)(nil),         // 28: carillon.v1.SearchGroupsRequest
+	(*SearchGroupsResponse)(nil),        // 29: carillon.v1.SearchGroupsResponse
+	(*BanUserRequest)(nil),              // 30: carillon.v1.BanUserRequest
+	(*BanUserResponse)(nil),             // 31: carillon.v1.BanUserResponse
+	(*ReactivateUserRequest)(nil),       // 32: carillon.v1.ReactivateUserRequest
+	(*ReactivateUserResponse)(nil),      // 33: carillon.v1.ReactivateUserResponse
+	(*EraseUserRequest)(nil),            // 34: carillon.v1.EraseUserRequest
+	(*EraseUserResponse)(nil),           // 35: carillon.v1.EraseUserResponse
+	(*GetErasureRequest)(nil),           // 36: carillon.v1.GetErasureRequest
+	(*GetErasureResponse)(nil),          // 37: carillon.v1.GetErasureResponse
+	(*Erasure)(nil),                     // 38: carillon.v1.Erasure
+	(*DeleteUserRequest)(nil),           // 39: carillon.v1.DeleteUserRequest
+	(*DeleteUserResponse)(nil),          // 40: carillon.v1.DeleteUserResponse
+	(*SignOutUserRequest)(nil),          // 41: carillon.v1.SignOutUserRequest
+	(*SignOutUserResponse)(nil),         // 42: carillon.v1.SignOutUserResponse
+	(*RevokeTokensRequest)(nil),         // 43: carillon.v1.RevokeTokensRequest
+	(*RevokeTokensResponse)(nil),        // 44: carillon.v1.RevokeTokensResponse
+	(*ImportMessagesRequest)(nil),       // 45: carillon.v1.ImportMessagesRequest
+	(*ImportedMessage)(nil),             // 46: carillon.v1.ImportedMessage
+	(*ImportMessagesResponse)(nil),      // 47: carillon.v1.ImportMessagesResponse
+	(*ImportAnnotationsRequest)(nil),    // 48: carillon.v1.ImportAnnotationsRequest
+	(*ImportedAnnotation)(nil),          // 49: carillon.v1.ImportedAnnotation
+	(*ImportAnnotationsResponse)(nil),   // 50: carillon.v1.ImportAnnotationsResponse
+	(*RejectedAnnotation)(nil),          // 51: carillon.v1.RejectedAnnotation
+	(*ListDeadLettersRequest)(nil),      // 52: carillon.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),     // 53: carillon.v1.ListDeadLettersResponse
+	(*DeadLetter)(nil),                  // 54: carillon.v1.DeadLetter
+	(*DeleteDeadLettersRequest)(nil),    // 55: carillon.v1.DeleteDeadLettersRequest
+	(*DeleteDeadLettersResponse)(nil),   // 56: carillon.v1.DeleteDeadLettersResponse
+	(*RetryDeadLettersRequest)(nil),     // 57: carillon.v1.RetryDeadLettersRequest
+	(*RetryDeadLettersResponse)(nil),    // 58: carillon.v1.RetryDeadLettersResponse
+	(*RetriedDeadLetter)(nil),           // 59: carillon.v1.RetriedDeadLetter
+	(*TestWebhookRequest)(nil),          // 60: carillon.v1.TestWebhookRequest
+	(*TestWebhookResponse)(nil),         // 61: carillon.v1.TestWebhookResponse
+	(*WebhookResult)(nil),               // 62: carillon.v1.WebhookResult
+	(*ListRecentErrorsRequest)(nil),     // 63: carillon.v1.ListRecentErrorsRequest
+	(*ListRecentErrorsResponse)(nil),    // 64: carillon.v1.ListRecentErrorsResponse
+	(*RecentError)(nil),                 // 65: carillon.v1.RecentError
+	(*CheckTokenRequest)(nil),           // 66: carillon.v1.CheckTokenRequest
+	(*CheckTokenResponse)(nil),          // 67: carillon.v1.CheckTokenResponse
+	(*TokenCheck)(nil),                  // 68: carillon.v1.TokenCheck
+	(*SendNotificationRequest)(nil),     // 69: carillon.v1.SendNotificationRequest
+	(*SendNotificationResponse)(nil),    // 70: carillon.v1.SendNotificationResponse
+	(*TestPushTargetsRequest)(nil),      // 71: carillon.v1.TestPushTargetsRequest
+	(*TestPushTargetsResponse)(nil),     // 72: carillon.v1.TestPushTargetsResponse
+	(*Profile)(nil),                     // 73: carillon.v1.Profile
+	(*ProfileUpdate)(nil),               // 74: carillon.v1.ProfileUpdate
+	(*Presence)(nil),                    // 75: carillon.v1.Presence
+	(*UserSettings)(nil),                // 76: carillon.v1.UserSettings
+	(*Device)(nil),                      // 77: carillon.v1.Device
+	(NotificationLevel)(0),              // 78: carillon.v1.NotificationLevel
+	(*Conversation)(nil),                // 79: carillon.v1.Conversation
+	(*Member)(nil),                      // 80: carillon.v1.Member
+	(*Content)(nil),                     // 81: carillon.v1.Content
+	(*Edit)(nil),                        // 82: carillon.v1.Edit
+	(*WebhookEvent)(nil),                // 83: carillon.v1.WebhookEvent
+	(*SearchRequest)(nil),               // 84: carillon.v1.SearchRequest
+	(*SearchResponse)(nil),              // 85: carillon.v1.SearchResponse
 }
 var file_carillon_v1_backend_proto_depIdxs = []int32{
-	67, // 0: carillon.v1.User.profile:type_name -> carillon.v1.Profile
-	6,  // 1: carillon.v1.User.ban:type_name -> carillon.v1.Ban
-	8,  // 2: carillon.v1.UpdateUsersRequest.users:type_name -> carillon.v1.UserUpdate
-	68, // 3: carillon.v1.UserUpdate.update:type_name -> carillon.v1.ProfileUpdate
-	10, // 4: carillon.v1.UserUpdate.tags:type_name -> carillon.v1.UserTags
-	9,  // 5: carillon.v1.UserUpdate.locked_fields:type_name -> carillon.v1.LockedFields
-	5,  // 6: carillon.v1.UpdateUsersResponse.users:type_name -> carillon.v1.User
-	5,  // 7: carillon.v1.GetUsersResponse.users:type_name -> carillon.v1.User
-	5,  // 8: carillon.v1.InspectUserResponse.user:type_name -> carillon.v1.User
-	14, // 9: carillon.v1.InspectUserResponse.location:type_name -> carillon.v1.ShardLocation
-	69, // 10: carillon.v1.InspectUserResponse.presence:type_name -> carillon.v1.Presence
-	70, // 11: carillon.v1.InspectUserResponse.settings:type_name -> carillon.v1.UserSettings
-	17, // 12: carillon.v1.InspectUserResponse.devices:type_name -> carillon.v1.InspectedDevice
-	18, // 13: carillon.v1.InspectUserResponse.badge_rows:type_name -> carillon.v1.BadgeRow
-	71, // 14: carillon.v1.InspectedDevice.device:type_name -> carillon.v1.Device
-	72, // 15: carillon.v1.BadgeRow.level:type_name -> carillon.v1.NotificationLevel
-	73, // 16: carillon.v1.InspectConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	14, // 17: carillon.v1.InspectConversationResponse.location:type_name -> carillon.v1.ShardLocation
-	21, // 18: carillon.v1.InspectConversationResponse.members:type_name -> carillon.v1.InspectedMember
-	74, // 19: carillon.v1.InspectedMember.member:type_name -> carillon.v1.Member
+	73, // 0: carillon.v1.User.profile:type_name -> carillon.v1.Profile
+	7,  // 1: carillon.v1.User.ban:type_name -> carillon.v1.Ban
+	9,  // 2: carillon.v1.UpdateUsersRequest.users:type_name -> carillon.v1.UserUpdate
+	74, // 3: carillon.v1.UserUpdate.update:type_name -> carillon.v1.ProfileUpdate
+	11, // 4: carillon.v1.UserUpdate.tags:type_name -> carillon.v1.UserTags
+	10, // 5: carillon.v1.UserUpdate.locked_fields:type_name -> carillon.v1.LockedFields
+	6,  // 6: carillon.v1.UpdateUsersResponse.users:type_name -> carillon.v1.User
+	6,  // 7: carillon.v1.GetUsersResponse.users:type_name -> carillon.v1.User
+	6,  // 8: carillon.v1.InspectUserResponse.user:type_name -> carillon.v1.User
+	15, // 9: carillon.v1.InspectUserResponse.location:type_name -> carillon.v1.ShardLocation
+	75, // 10: carillon.v1.InspectUserResponse.presence:type_name -> carillon.v1.Presence
+	76, // 11: carillon.v1.InspectUserResponse.settings:type_name -> carillon.v1.UserSettings
+	18, // 12: carillon.v1.InspectUserResponse.devices:type_name -> carillon.v1.InspectedDevice
+	19, // 13: carillon.v1.InspectUserResponse.badge_rows:type_name -> carillon.v1.BadgeRow
+	77, // 14: carillon.v1.InspectedDevice.device:type_name -> carillon.v1.Device
+	78, // 15: carillon.v1.BadgeRow.level:type_name -> carillon.v1.NotificationLevel
+	79, // 16: carillon.v1.InspectConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	15, // 17: carillon.v1.InspectConversationResponse.location:type_name -> carillon.v1.ShardLocation
+	22, // 18: carillon.v1.InspectConversationResponse.members:type_name -> carillon.v1.InspectedMember
+	80, // 19: carillon.v1.InspectedMember.member:type_name -> carillon.v1.Member
 	0,  // 20: carillon.v1.ExplainDeliveryResponse.cause:type_name -> carillon.v1.DeliveryCause
-	24, // 21: carillon.v1.ExplainDeliveryResponse.steps:type_name -> carillon.v1.DeliveryStep
-	14, // 22: carillon.v1.ExplainDeliveryResponse.conversation_location:type_name -> carillon.v1.ShardLocation
-	14, // 23: carillon.v1.ExplainDeliveryResponse.user_location:type_name -> carillon.v1.ShardLocation
-	1,  // 24: carillon.v1.DeliveryStep.stage:type_name -> carillon.v1.DeliveryStep.Stage
-	2,  // 25: carillon.v1.DeliveryStep.outcome:type_name -> carillon.v1.DeliveryStep.Outcome
+	25, // 21: carillon.v1.ExplainDeliveryResponse.steps:type_name -> carillon.v1.DeliveryStep
+	15, // 22: carillon.v1.ExplainDeliveryResponse.conversation_location:type_name -> carillon.v1.ShardLocation
+	15, // 23: carillon.v1.ExplainDeliveryResponse.user_location:type_name -> carillon.v1.ShardLocation
+	2,  // 24: carillon.v1.DeliveryStep.stage:type_name -> carillon.v1.DeliveryStep.Stage
+	3,  // 25: carillon.v1.DeliveryStep.outcome:type_name -> carillon.v1.DeliveryStep.Outcome
 	0,  // 26: carillon.v1.DeliveryStep.cause:type_name -> carillon.v1.DeliveryCause
-	5,  // 27: carillon.v1.SearchUsersResponse.users:type_name -> carillon.v1.User
-	73, // 28: carillon.v1.SearchGroupsResponse.groups:type_name -> carillon.v1.Conversation
-	5,  // 29: carillon.v1.BanUserResponse.user:type_name -> carillon.v1.User
-	5,  // 30: carillon.v1.ReactivateUserResponse.user:type_name -> carillon.v1.User
-	5,  // 31: carillon.v1.DeleteUserResponse.user:type_name -> carillon.v1.User
-	5,  // 32: carillon.v1.RevokeTokensResponse.user:type_name -> carillon.v1.User
-	40, // 33: carillon.v1.ImportMessagesRequest.messages:type_name -> carillon.v1.ImportedMessage
-	75, // 34: carillon.v1.ImportedMessage.content:type_name -> carillon.v1.Content
-	76, // 35: carillon.v1.ImportedMessage.edits:type_name -> carillon.v1.Edit
-	43, // 36: carillon.v1.ImportAnnotationsRequest.annotations:type_name -> carillon.v1.ImportedAnnotation
-	45, // 37: carillon.v1.ImportAnnotationsResponse.rejected:type_name -> carillon.v1.RejectedAnnotation
-	48, // 38: carillon.v1.ListDeadLettersResponse.events:type_name -> carillon.v1.DeadLetter
-	77, // 39: carillon.v1.DeadLetter.event:type_name -> carillon.v1.WebhookEvent
-	53, // 40: carillon.v1.RetryDeadLettersResponse.events:type_name -> carillon.v1.RetriedDeadLetter
-	56, // 41: carillon.v1.RetriedDeadLetter.result:type_name -> carillon.v1.WebhookResult
-	56, // 42: carillon.v1.TestWebhookResponse.result:type_name -> carillon.v1.WebhookResult
-	3,  // 43: carillon.v1.WebhookResult.outcome:type_name -> carillon.v1.WebhookResult.Outcome
-	4,  // 44: carillon.v1.ListRecentErrorsRequest.kind:type_name -> carillon.v1.RecentError.Kind
-	59, // 45: carillon.v1.ListRecentErrorsResponse.errors:type_name -> carillon.v1.RecentError
-	4,  // 46: carillon.v1.RecentError.kind:type_name -> carillon.v1.RecentError.Kind
-	62, // 47: carillon.v1.CheckTokenResponse.checks:type_name -> carillon.v1.TokenCheck
-	71, // 48: carillon.v1.TestPushTargetsResponse.devices:type_name -> carillon.v1.Device
-	7,  // 49: carillon.v1.Backend.UpdateUsers:input_type -> carillon.v1.UpdateUsersRequest
-	12, // 50: carillon.v1.Backend.GetUsers:input_type -> carillon.v1.GetUsersRequest
-	15, // 51: carillon.v1.Backend.InspectUser:input_type -> carillon.v1.InspectUserRequest
-	19, // 52: carillon.v1.Backend.InspectConversation:input_type -> carillon.v1.InspectConversationRequest
-	22, // 53: carillon.v1.Backend.ExplainDelivery:input_type -> carillon.v1.ExplainDeliveryRequest
-	25, // 54: carillon.v1.Backend.SearchUsers:input_type -> carillon.v1.SearchUsersRequest
-	27, // 55: carillon.v1.Backend.SearchGroups:input_type -> carillon.v1.SearchGroupsRequest
-	78, // 56: carillon.v1.Backend.SearchMessages:input_type -> carillon.v1.SearchRequest
-	29, // 57: carillon.v1.Backend.BanUser:input_type -> carillon.v1.BanUserRequest
-	31, // 58: carillon.v1.Backend.ReactivateUser:input_type -> carillon.v1.ReactivateUserRequest
-	33, // 59: carillon.v1.Backend.DeleteUser:input_type -> carillon.v1.DeleteUserRequest
-	35, // 60: carillon.v1.Backend.SignOutUser:input_type -> carillon.v1.SignOutUserRequest
-	37, // 61: carillon.v1.Backend.RevokeTokens:input_type -> carillon.v1.RevokeTokensRequest
-	39, // 62: carillon.v1.Backend.ImportMessages:input_type -> carillon.v1.ImportMessagesRequest
-	42, // 63: carillon.v1.Backend.ImportAnnotations:input_type -> carillon.v1.ImportAnnotationsRequest
-	46, // 64: carillon.v1.Backend.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
-	49, // 65: carillon.v1.Backend.DeleteDeadLetters:input_type -> carillon.v1.DeleteDeadLettersRequest
-	51, // 66: carillon.v1.Backend.RetryDeadLetters:input_type -> carillon.v1.RetryDeadLettersRequest
-	54, // 67: carillon.v1.Backend.TestWebhook:input_type -> carillon.v1.TestWebhookRequest
-	57, // 68: carillon.v1.Backend.ListRecentErrors:input_type -> carillon.v1.ListRecentErrorsRequest
-	60, // 69: carillon.v1.Backend.CheckToken:input_type -> carillon.v1.CheckTokenRequest
-	63, // 70: carillon.v1.Backend.SendNotification:input_type -> carillon.v1.SendNotificationRequest
-	65, // 71: carillon.v1.Backend.TestPushTargets:input_type -> carillon.v1.TestPushTargetsRequest
-	11, // 72: carillon.v1.Backend.UpdateUsers:output_type -> carillon.v1.UpdateUsersResponse
-	13, // 73: carillon.v1.Backend.GetUsers:output_type -> carillon.v1.GetUsersResponse
-	16, // 74: carillon.v1.Backend.InspectUser:output_type -> carillon.v1.InspectUserResponse
-	20, // 75: carillon.v1.Backend.InspectConversation:output_type -> carillon.v1.InspectConversationResponse
-	23, // 76: carillon.v1.Backend.ExplainDelivery:output_type -> carillon.v1.ExplainDeliveryResponse
-	26, // 77: carillon.v1.Backend.SearchUsers:output_type -> carillon.v1.SearchUsersResponse
-	28, // 78: carillon.v1.Backend.SearchGroups:output_type -> carillon.v1.SearchGroupsResponse
-	79, // 79: carillon.v1.Backend.SearchMessages:output_type -> carillon.v1.SearchResponse
-	30, // 80: carillon.v1.Backend.BanUser:output_type -> carillon.v1.BanUserResponse
-	32, // 81: carillon.v1.Backend.ReactivateUser:output_type -> carillon.v1.ReactivateUserResponse
-	34, // 82: carillon.v1.Backend.DeleteUser:output_type -> carillon.v1.DeleteUserResponse
-	36, // 83: carillon.v1.Backend.SignOutUser:output_type -> carillon.v1.SignOutUserResponse
-	38, // 84: carillon.v1.Backend.RevokeTokens:output_type -> carillon.v1.RevokeTokensResponse
-	41, // 85: carillon.v1.Backend.ImportMessages:output_type -> carillon.v1.ImportMessagesResponse
-	44, // 86: carillon.v1.Backend.ImportAnnotations:output_type -> carillon.v1.ImportAnnotationsResponse
-	47, // 87: carillon.v1.Backend.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
-	50, // 88: carillon.v1.Backend.DeleteDeadLetters:output_type -> carillon.v1.DeleteDeadLettersResponse
-	52, // 89: carillon.v1.Backend.RetryDeadLetters:output_type -> carillon.v1.RetryDeadLettersResponse
-	55, // 90: carillon.v1.Backend.TestWebhook:output_type -> carillon.v1.TestWebhookResponse
-	58, // 91: carillon.v1.Backend.ListRecentErrors:output_type -> carillon.v1.ListRecentErrorsResponse
-	61, // 92: carillon.v1.Backend.CheckToken:output_type -> carillon.v1.CheckTokenResponse
-	64, // 93: carillon.v1.Backend.SendNotification:output_type -> carillon.v1.SendNotificationResponse
-	66, // 94: carillon.v1.Backend.TestPushTargets:output_type -> carillon.v1.TestPushTargetsResponse
-	72, // [72:95] is the sub-list for method output_type
-	49, // [49:72] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	6,  // 27: carillon.v1.SearchUsersResponse.users:type_name -> carillon.v1.User
+	79, // 28: carillon.v1.SearchGroupsResponse.groups:type_name -> carillon.v1.Conversation
+	6,  // 29: carillon.v1.BanUserResponse.user:type_name -> carillon.v1.User
+	6,  // 30: carillon.v1.ReactivateUserResponse.user:type_name -> carillon.v1.User
+	38, // 31: carillon.v1.EraseUserResponse.erasure:type_name -> carillon.v1.Erasure
+	38, // 32: carillon.v1.GetErasureResponse.erasure:type_name -> carillon.v1.Erasure
+	1,  // 33: carillon.v1.Erasure.state:type_name -> carillon.v1.ErasureState
+	6,  // 34: carillon.v1.DeleteUserResponse.user:type_name -> carillon.v1.User
+	6,  // 35: carillon.v1.RevokeTokensResponse.user:type_name -> carillon.v1.User
+	46, // 36: carillon.v1.ImportMessagesRequest.messages:type_name -> carillon.v1.ImportedMessage
+	81, // 37: carillon.v1.ImportedMessage.content:type_name -> carillon.v1.Content
+	82, // 38: carillon.v1.ImportedMessage.edits:type_name -> carillon.v1.Edit
+	49, // 39: carillon.v1.ImportAnnotationsRequest.annotations:type_name -> carillon.v1.ImportedAnnotation
+	51, // 40: carillon.v1.ImportAnnotationsResponse.rejected:type_name -> carillon.v1.RejectedAnnotation
+	54, // 41: carillon.v1.ListDeadLettersResponse.events:type_name -> carillon.v1.DeadLetter
+	83, // 42: carillon.v1.DeadLetter.event:type_name -> carillon.v1.WebhookEvent
+	59, // 43: carillon.v1.RetryDeadLettersResponse.events:type_name -> carillon.v1.RetriedDeadLetter
+	62, // 44: carillon.v1.RetriedDeadLetter.result:type_name -> carillon.v1.WebhookResult
+	62, // 45: carillon.v1.TestWebhookResponse.result:type_name -> carillon.v1.WebhookResult
+	4,  // 46: carillon.v1.WebhookResult.outcome:type_name -> carillon.v1.WebhookResult.Outcome
+	5,  // 47: carillon.v1.ListRecentErrorsRequest.kind:type_name -> carillon.v1.RecentError.Kind
+	65, // 48: carillon.v1.ListRecentErrorsResponse.errors:type_name -> carillon.v1.RecentError
+	5,  // 49: carillon.v1.RecentError.kind:type_name -> carillon.v1.RecentError.Kind
+	68, // 50: carillon.v1.CheckTokenResponse.checks:type_name -> carillon.v1.TokenCheck
+	77, // 51: carillon.v1.TestPushTargetsResponse.devices:type_name -> carillon.v1.Device
+	8,  // 52: carillon.v1.Backend.UpdateUsers:input_type -> carillon.v1.UpdateUsersRequest
+	13, // 53: carillon.v1.Backend.GetUsers:input_type -> carillon.v1.GetUsersRequest
+	16, // 54: carillon.v1.Backend.InspectUser:input_type -> carillon.v1.InspectUserRequest
+	20, // 55: carillon.v1.Backend.InspectConversation:input_type -> carillon.v1.InspectConversationRequest
+	23, // 56: carillon.v1.Backend.ExplainDelivery:input_type -> carillon.v1.ExplainDeliveryRequest
+	26, // 57: carillon.v1.Backend.SearchUsers:input_type -> carillon.v1.SearchUsersRequest
+	28, // 58: carillon.v1.Backend.SearchGroups:input_type -> carillon.v1.SearchGroupsRequest
+	84, // 59: carillon.v1.Backend.SearchMessages:input_type -> carillon.v1.SearchRequest
+	30, // 60: carillon.v1.Backend.BanUser:input_type -> carillon.v1.BanUserRequest
+	32, // 61: carillon.v1.Backend.ReactivateUser:input_type -> carillon.v1.ReactivateUserRequest
+	39, // 62: carillon.v1.Backend.DeleteUser:input_type -> carillon.v1.DeleteUserRequest
+	34, // 63: carillon.v1.Backend.EraseUser:input_type -> carillon.v1.EraseUserRequest
+	36, // 64: carillon.v1.Backend.GetErasure:input_type -> carillon.v1.GetErasureRequest
+	41, // 65: carillon.v1.Backend.SignOutUser:input_type -> carillon.v1.SignOutUserRequest
+	43, // 66: carillon.v1.Backend.RevokeTokens:input_type -> carillon.v1.RevokeTokensRequest
+	45, // 67: carillon.v1.Backend.ImportMessages:input_type -> carillon.v1.ImportMessagesRequest
+	48, // 68: carillon.v1.Backend.ImportAnnotations:input_type -> carillon.v1.ImportAnnotationsRequest
+	52, // 69: carillon.v1.Backend.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
+	55, // 70: carillon.v1.Backend.DeleteDeadLetters:input_type -> carillon.v1.DeleteDeadLettersRequest
+	57, // 71: carillon.v1.Backend.RetryDeadLetters:input_type -> carillon.v1.RetryDeadLettersRequest
+	60, // 72: carillon.v1.Backend.TestWebhook:input_type -> carillon.v1.TestWebhookRequest
+	63, // 73: carillon.v1.Backend.ListRecentErrors:input_type -> carillon.v1.ListRecentErrorsRequest
+	66, // 74: carillon.v1.Backend.CheckToken:input_type -> carillon.v1.CheckTokenRequest
+	69, // 75: carillon.v1.Backend.SendNotification:input_type -> carillon.v1.SendNotificationRequest
+	71, // 76: carillon.v1.Backend.TestPushTargets:input_type -> carillon.v1.TestPushTargetsRequest
+	12, // 77: carillon.v1.Backend.UpdateUsers:output_type -> carillon.v1.UpdateUsersResponse
+	14, // 78: carillon.v1.Backend.GetUsers:output_type -> carillon.v1.GetUsersResponse
+	17, // 79: carillon.v1.Backend.InspectUser:output_type -> carillon.v1.InspectUserResponse
+	21, // 80: carillon.v1.Backend.InspectConversation:output_type -> carillon.v1.InspectConversationResponse
+	24, // 81: carillon.v1.Backend.ExplainDelivery:output_type -> carillon.v1.ExplainDeliveryResponse
+	27, // 82: carillon.v1.Backend.SearchUsers:output_type -> carillon.v1.SearchUsersResponse
+	29, // 83: carillon.v1.Backend.SearchGroups:output_type -> carillon.v1.SearchGroupsResponse
+	85, // 84: carillon.v1.Backend.SearchMessages:output_type -> carillon.v1.SearchResponse
+	31, // 85: carillon.v1.Backend.BanUser:output_type -> carillon.v1.BanUserResponse
+	33, // 86: carillon.v1.Backend.ReactivateUser:output_type -> carillon.v1.ReactivateUserResponse
+	40, // 87: carillon.v1.Backend.DeleteUser:output_type -> carillon.v1.DeleteUserResponse
+	35, // 88: carillon.v1.Backend.EraseUser:output_type -> carillon.v1.EraseUserResponse
+	37, // 89: carillon.v1.Backend.GetErasure:output_type -> carillon.v1.GetErasureResponse
+	42, // 90: carillon.v1.Backend.SignOutUser:output_type -> carillon.v1.SignOutUserResponse
+	44, // 91: carillon.v1.Backend.RevokeTokens:output_type -> carillon.v1.RevokeTokensResponse
+	47, // 92: carillon.v1.Backend.ImportMessages:output_type -> carillon.v1.ImportMessagesResponse
+	50, // 93: carillon.v1.Backend.ImportAnnotations:output_type -> carillon.v1.ImportAnnotationsResponse
+	53, // 94: carillon.v1.Backend.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
+	56, // 95: carillon.v1.Backend.DeleteDeadLetters:output_type -> carillon.v1.DeleteDeadLettersResponse
+	58, // 96: carillon.v1.Backend.RetryDeadLetters:output_type -> carillon.v1.RetryDeadLettersResponse
+	61, // 97: carillon.v1.Backend.TestWebhook:output_type -> carillon.v1.TestWebhookResponse
+	64, // 98: carillon.v1.Backend.ListRecentErrors:output_type -> carillon.v1.ListRecentErrorsResponse
+	67, // 99: carillon.v1.Backend.CheckToken:output_type -> carillon.v1.CheckTokenResponse
+	70, // 100: carillon.v1.Backend.SendNotification:output_type -> carillon.v1.SendNotificationResponse
+	72, // 101: carillon.v1.Backend.TestPushTargets:output_type -> carillon.v1.TestPushTargetsResponse
+	77, // [77:102] is the sub-list for method output_type
+	52, // [52:77] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_backend_proto_init() }
@@ -4847,14 +5213,14 @@ func file_carillon_v1_backend_proto_init() {
 		(*User_Ban)(nil),
 		(*User_DeletedAtMs)(nil),
 	}
-	file_carillon_v1_backend_proto_msgTypes[38].OneofWrappers = []any{}
+	file_carillon_v1_backend_proto_msgTypes[43].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_backend_proto_rawDesc), len(file_carillon_v1_backend_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   62,
+			NumEnums:      6,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -37,6 +37,8 @@ const (
 	Backend_BanUser_FullMethodName             = "/carillon.v1.Backend/BanUser"
 	Backend_ReactivateUser_FullMethodName      = "/carillon.v1.Backend/ReactivateUser"
 	Backend_DeleteUser_FullMethodName          = "/carillon.v1.Backend/DeleteUser"
+	Backend_EraseUser_FullMethodName           = "/carillon.v1.Backend/EraseUser"
+	Backend_GetErasure_FullMethodName          = "/carillon.v1.Backend/GetErasure"
 	Backend_SignOutUser_FullMethodName         = "/carillon.v1.Backend/SignOutUser"
 	Backend_RevokeTokens_FullMethodName        = "/carillon.v1.Backend/RevokeTokens"
 	Backend_ImportMessages_FullMethodName      = "/carillon.v1.Backend/ImportMessages"
@@ -87,11 +89,19 @@ type BackendClient interface {
 	// within 10 s after it is back. DEADLINE_EXCEEDED, reason TIMEOUT: the user is banned, but not
 	// all nodes have confirmed it; repeat the call. A deleted user stays deleted.
 	BanUser(ctx context.Context, in *BanUserRequest, opts ...grpc.CallOption) (*BanUserResponse, error)
-	// Reactivates a banned or deleted user.
+	// Reactivates a banned or deleted user, but not during their erasure (FAILED_PRECONDITION, reason
+	// ERASURE_RUNNING).
 	ReactivateUser(ctx context.Context, in *ReactivateUserRequest, opts ...grpc.CallOption) (*ReactivateUserResponse, error)
 	// Deletes a user: as with a ban, streams end and calls fail (reason USER_DELETED), and the
 	// profile is hidden. The user's messages and memberships stay.
 	DeleteUser(ctx context.Context, in *DeleteUserRequest, opts ...grpc.CallOption) (*DeleteUserResponse, error)
+	// Erases a user permanently: as DeleteUser, and also their messages, reactions, files, profile,
+	// contacts and settings. The call waits up to 3 s until no answer has this data, and the cluster
+	// continues after it. The data leaves the disks by the deadline in the response. Needs cluster
+	// version 2 (FAILED_PRECONDITION, reason UPGRADE_NOT_FINALIZED).
+	EraseUser(ctx context.Context, in *EraseUserRequest, opts ...grpc.CallOption) (*EraseUserResponse, error)
+	// Returns the progress of the latest erasure of a user (NOT_FOUND, reason ERASURE_NOT_FOUND).
+	GetErasure(ctx context.Context, in *GetErasureRequest, opts ...grpc.CallOption) (*GetErasureResponse, error)
 	// Ends a user's streams and running calls. A device with a valid token can reconnect; RevokeTokens
 	// prevents that.
 	SignOutUser(ctx context.Context, in *SignOutUserRequest, opts ...grpc.CallOption) (*SignOutUserResponse, error)
@@ -256,6 +266,26 @@ func (c *backendClient) DeleteUser(ctx context.Context, in *DeleteUserRequest, o
 	return out, nil
 }
 
+func (c *backendClient) EraseUser(ctx context.Context, in *EraseUserRequest, opts ...grpc.CallOption) (*EraseUserResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EraseUserResponse)
+	err := c.cc.Invoke(ctx, Backend_EraseUser_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backendClient) GetErasure(ctx context.Context, in *GetErasureRequest, opts ...grpc.CallOption) (*GetErasureResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetErasureResponse)
+	err := c.cc.Invoke(ctx, Backend_GetErasure_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *backendClient) SignOutUser(ctx context.Context, in *SignOutUserRequest, opts ...grpc.CallOption) (*SignOutUserResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SignOutUserResponse)
@@ -412,11 +442,19 @@ type BackendServer interface {
 	// within 10 s after it is back. DEADLINE_EXCEEDED, reason TIMEOUT: the user is banned, but not
 	// all nodes have confirmed it; repeat the call. A deleted user stays deleted.
 	BanUser(context.Context, *BanUserRequest) (*BanUserResponse, error)
-	// Reactivates a banned or deleted user.
+	// Reactivates a banned or deleted user, but not during their erasure (FAILED_PRECONDITION, reason
+	// ERASURE_RUNNING).
 	ReactivateUser(context.Context, *ReactivateUserRequest) (*ReactivateUserResponse, error)
 	// Deletes a user: as with a ban, streams end and calls fail (reason USER_DELETED), and the
 	// profile is hidden. The user's messages and memberships stay.
 	DeleteUser(context.Context, *DeleteUserRequest) (*DeleteUserResponse, error)
+	// Erases a user permanently: as DeleteUser, and also their messages, reactions, files, profile,
+	// contacts and settings. The call waits up to 3 s until no answer has this data, and the cluster
+	// continues after it. The data leaves the disks by the deadline in the response. Needs cluster
+	// version 2 (FAILED_PRECONDITION, reason UPGRADE_NOT_FINALIZED).
+	EraseUser(context.Context, *EraseUserRequest) (*EraseUserResponse, error)
+	// Returns the progress of the latest erasure of a user (NOT_FOUND, reason ERASURE_NOT_FOUND).
+	GetErasure(context.Context, *GetErasureRequest) (*GetErasureResponse, error)
 	// Ends a user's streams and running calls. A device with a valid token can reconnect; RevokeTokens
 	// prevents that.
 	SignOutUser(context.Context, *SignOutUserRequest) (*SignOutUserResponse, error)
@@ -503,6 +541,12 @@ func (UnimplementedBackendServer) ReactivateUser(context.Context, *ReactivateUse
 }
 func (UnimplementedBackendServer) DeleteUser(context.Context, *DeleteUserRequest) (*DeleteUserResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteUser not implemented")
+}
+func (UnimplementedBackendServer) EraseUser(context.Context, *EraseUserRequest) (*EraseUserResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EraseUser not implemented")
+}
+func (UnimplementedBackendServer) GetErasure(context.Context, *GetErasureRequest) (*GetErasureResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetErasure not implemented")
 }
 func (UnimplementedBackendServer) SignOutUser(context.Context, *SignOutUserRequest) (*SignOutUserResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignOutUser not implemented")
@@ -755,6 +799,42 @@ func _Backend_DeleteUser_Handler(srv interface{}, ctx context.Context, dec func(
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(BackendServer).DeleteUser(ctx, req.(*DeleteUserRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backend_EraseUser_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EraseUserRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).EraseUser(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_EraseUser_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).EraseUser(ctx, req.(*EraseUserRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backend_GetErasure_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetErasureRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).GetErasure(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_GetErasure_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).GetErasure(ctx, req.(*GetErasureRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1025,6 +1105,14 @@ var Backend_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteUser",
 			Handler:    _Backend_DeleteUser_Handler,
+		},
+		{
+			MethodName: "EraseUser",
+			Handler:    _Backend_EraseUser_Handler,
+		},
+		{
+			MethodName: "GetErasure",
+			Handler:    _Backend_GetErasure_Handler,
 		},
 		{
 			MethodName: "SignOutUser",

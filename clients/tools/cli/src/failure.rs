@@ -44,10 +44,10 @@ pub fn because(
 }
 
 /// The error of a resumable command: a second run continues the first. The message advises a
-/// repeat, unless the state of the cluster forbids the call: then the cause says what to do.
+/// repeat, unless the input or the state of the cluster forbids the call: then the cause says what to do.
 pub fn interrupted(cause: ClientError, message: &str) -> anyhow::Error {
     let message = match cause {
-        ClientError::FailedPrecondition(_) => message.to_owned(),
+        ClientError::FailedPrecondition(_) | ClientError::InvalidArgument(_) => message.to_owned(),
         _ => format!("{message}; run the command again"),
     };
     anyhow::Error::new(cause).context(message)

@@ -37,9 +37,15 @@ const COLLECTS_PER_ORPHAN_TTL: u32 = 4;
 /// Timeout for the answers of all shards.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Since when segments have been unreferenced, as far as this node knows. Another leader has its own
-/// times, which only delays a deletion.
-pub type UnreferencedSince = Arc<Mutex<BTreeMap<SegmentId, TimestampMs>>>;
+/// The unreferenced segments, as far as this node knows. Another leader has its own times, which only
+/// delays a deletion.
+#[derive(Default)]
+pub struct Unreferenced {
+    /// Since when each has been unreferenced. A segment leaves after its deletion.
+    pub since: BTreeMap<SegmentId, TimestampMs>,
+    /// The last search since this node's start has checked all segments that are older than this.
+    pub listed_before: TimestampMs,
+}
 
 /// The pass that deletes the segments that no shard refers to. It has one step, and needs no position:
 /// a repeated step no longer lists the deleted segments.
@@ -47,7 +53,7 @@ pub struct SegmentCollector {
     cold: Arc<ColdTier>,
     router: Arc<Router>,
     meta: MetaWatch,
-    unneeded: UnreferencedSince,
+    unneeded: Arc<Mutex<Unreferenced>>,
 }
 
 impl Pass for SegmentCollector {
@@ -79,7 +85,7 @@ impl SegmentCollector {
         cold: Arc<ColdTier>,
         router: Arc<Router>,
         meta: MetaWatch,
-        unneeded: UnreferencedSince,
+        unneeded: Arc<Mutex<Unreferenced>>,
     ) -> Self {
         Self {
             cold,
@@ -110,10 +116,11 @@ impl SegmentCollector {
         let unneeded: BTreeSet<SegmentId> =
             old.into_iter().filter(|id| !needed.contains(id)).collect();
         let mut deleted = 0;
-        for segment in self.due(unneeded) {
+        for segment in self.due(unneeded, TimestampMs(before_ms)) {
             failpoint::hit("cold.collect");
             // With `meta`, `delete` checks that no copy of the cluster may need the segment.
             self.cold.delete(segment, self.meta.clone()).await?;
+            self.unneeded.lock().since.remove(&segment);
             deleted += 1;
         }
         Ok(deleted)
@@ -121,9 +128,11 @@ impl SegmentCollector {
 
     /// Selects the segments that have been unreferenced for long enough. A running backup may still
     /// refer to them.
-    fn due(&self, unneeded: BTreeSet<SegmentId>) -> Vec<SegmentId> {
+    fn due(&self, unneeded: BTreeSet<SegmentId>, listed_before: TimestampMs) -> Vec<SegmentId> {
         let before = clock::ago(self.cold.config().orphan_ttl);
-        let mut since = self.unneeded.lock();
+        let mut known = self.unneeded.lock();
+        known.listed_before = listed_before;
+        let since = &mut known.since;
 
         // A segment that is needed again, or deleted, loses its waiting time.
         since.retain(|segment, _| unneeded.contains(segment));

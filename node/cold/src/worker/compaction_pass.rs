@@ -58,6 +58,8 @@ pub struct CompactSegments {
     cold: Arc<ColdTier>,
     router: Arc<Router>,
     meta: MetaWatch,
+    /// It takes segments of any age, and one expired message is enough.
+    is_erasure: bool,
     listing: Listing,
     left_at: SegmentPosition,
     /// The number of messages of each segment when it was last checked. While that stays, a pass does
@@ -95,6 +97,7 @@ impl Pass for CompactSegments {
 
         let checks = next.iter().map(|id| self.check(*id, &uses[id]));
         let are_intact = try_join_all(checks).await?;
+        position.has_skipped |= are_intact.contains(&false);
         // A damaged segment may be repaired, so the next pass looks at it again.
         let intact = next.iter().zip(are_intact).filter(|(_, intact)| *intact);
         (self.checked).extend(intact.map(|(id, _)| (*id, uses[id].messages)));
@@ -112,9 +115,19 @@ impl CompactSegments {
             cold,
             router,
             meta,
+            is_erasure: false,
             listing: Listing::default(),
             left_at: SegmentPosition::default(),
             checked: BTreeMap::new(),
+        }
+    }
+
+    /// Makes the pass remove all deleted messages now, as a part of the pass that finishes erasures.
+    #[must_use]
+    pub fn for_erasures(self) -> Self {
+        Self {
+            is_erasure: true,
+            ..self
         }
     }
 
@@ -125,7 +138,7 @@ impl CompactSegments {
         for (first, shard) in all.into_iter().rev() {
             let slots = SlotRange { first, last };
             last = Slot(first.0.saturating_sub(1));
-            if shard.segments.len() >= SMALL_SEGMENTS_MIN {
+            if !self.is_erasure && shard.segments.len() >= SMALL_SEGMENTS_MIN {
                 listing.with_many_segments.push(slots);
             }
             for (segment, messages) in shard.segments {
@@ -138,7 +151,9 @@ impl CompactSegments {
         // The first part of an id is the time of the segment's creation.
         let before_ms = u128::try_from(clock::ago(self.cold.config().compact_after).0).unwrap_or(0);
         let ids = listing.uses.keys().copied();
-        listing.old = ids.filter(|id| id.0 >> TIME_SHIFT < before_ms).collect();
+        listing.old = ids
+            .filter(|id| self.is_erasure || id.0 >> TIME_SHIFT < before_ms)
+            .collect();
         Ok(listing)
     }
 
@@ -155,8 +170,11 @@ impl CompactSegments {
             return Ok(true);
         }
 
-        let messages = uses.messages;
-        let compaction = Compaction::Segment { segment, messages };
+        let compaction = Compaction::Segment {
+            segment,
+            messages: uses.messages,
+            is_erasure: self.is_erasure,
+        };
         let requests = (uses.shards.iter()).map(|slots| self.request(*slots, compaction));
         Ok(try_join_all(requests)
             .await?

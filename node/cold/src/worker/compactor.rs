@@ -73,9 +73,13 @@ impl Offloader {
         compaction: Compaction,
     ) -> anyhow::Result<Option<u32>> {
         // Each segment comes with the number of its messages that all shards refer to.
-        let segments = match compaction {
-            Compaction::Segment { segment, messages } => BTreeMap::from([(segment, messages)]),
-            Compaction::All => self.segments_of(replica).await?,
+        let (segments, is_erasure) = match compaction {
+            Compaction::Segment {
+                segment,
+                messages,
+                is_erasure,
+            } => (BTreeMap::from([(segment, messages)]), is_erasure),
+            Compaction::All => (self.segments_of(replica).await?, true),
             Compaction::Small => return self.merge_small_segments(replica).await.map(|()| Some(0)),
         };
 
@@ -85,7 +89,6 @@ impl Offloader {
             if !replica.is_active() {
                 return Ok(None);
             }
-            let is_erasure = compaction == Compaction::All;
             let rehydrated = match self.is_due(replica, segment, messages, is_erasure).await {
                 Ok(false) => continue,
                 Ok(true) => self.rehydrate_segment(replica, segment).await,

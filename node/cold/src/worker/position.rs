@@ -8,6 +8,8 @@ use carillon_core::tiers::SegmentId;
 pub struct SegmentPosition {
     /// The last segment that is done.
     pub(super) after: Option<SegmentId>,
+    /// Whether a compaction has skipped a segment that is lost or damaged.
+    pub has_skipped: bool,
 }
 
 impl Record for SegmentPosition {

@@ -27,6 +27,7 @@ use carillon_types::merge::MergeId;
 use carillon_types::standby::RoleEpoch;
 
 use self::registry::{check_node, check_text};
+use super::ClusterVersion;
 use super::canary::SetCanary;
 use super::command::{
     CreateCluster, FinalizeUpgrade, MetaCommand, RotateJoinToken, TypedMetaCommand, WithActor,
@@ -37,7 +38,7 @@ use super::filters::PublishFilters;
 use super::initial::checked_map;
 use super::moves::MoveId;
 use super::ownership::{Ownership, OwnershipChange, UpdateOwnership};
-use super::passes::{PASS_POSITION_BYTES_MAX, RecordPass};
+use super::passes::{PASS_POSITION_BYTES_MAX, PassKind, PassProgress, RecordPass};
 use super::registry::{JOIN_TOKEN_BYTES_MAX, NODE_TEXT_BYTES_MAX, NodeState};
 use super::reply::{ClusterCreated, MetaReply, MetaStateUpdated};
 use super::rules::PlacementRules;
@@ -320,8 +321,15 @@ fn initial_state(mut command: CreateCluster) -> Result<MetaState, MetaCommandErr
     // later, so it gets a field of its own.
     let source_ledger = origin.and_then(|from| from.ledger.take());
 
+    // An empty cluster of version 2 indexes all its data as it stores it.
+    let is_indexed = command.version >= ClusterVersion::V2 && command.restored_from.is_none();
+    let indexed = PassProgress {
+        reached: 1,
+        ..PassProgress::default()
+    };
+
     Ok(MetaState {
-        passes: BTreeMap::new(),
+        passes: BTreeMap::from_iter(is_indexed.then_some((PassKind::IndexFootprints, indexed))),
         cluster_version: command.version,
         cluster_id: command.cluster_id,
         cluster_name: command.cluster_name,

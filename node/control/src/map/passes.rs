@@ -12,7 +12,7 @@ use carillon_codec::{Decode, Encode};
 use carillon_types::ids::TimestampMs;
 
 /// Maximum size of the position of a pass in the meta group, in bytes.
-pub const PASS_POSITION_BYTES_MAX: usize = 1_024;
+pub const PASS_POSITION_BYTES_MAX: usize = 8 << 10;
 /// A pass is overdue if it runs for longer. With the default rate, a node scrubs 9 TiB in this time.
 const RUNNING_MAX: Duration = Duration::from_secs(14 * 24 * 60 * 60);
 /// A pass is overdue if its steps fail for longer.
@@ -37,6 +37,14 @@ pub enum PassKind {
     BaseBackup = 7,
     /// Adds old messages to a node's search index.
     IndexMessages = 8,
+    /// Adds the data from before the footprint index to it.
+    IndexFootprints = 9,
+    /// Deletes the footprints of data that is gone.
+    PruneFootprints = 10,
+    /// Removes the bytes of erased users from the cold tier, and waits for the nodes.
+    FinishErasures = 11,
+    /// Removes the bytes of erased users from the files of a node.
+    RewriteFiles = 12,
 }
 
 impl PassKind {
@@ -51,12 +59,16 @@ impl PassKind {
             Self::CollectSegments => "collect-segments",
             Self::BaseBackup => "base-backup",
             Self::IndexMessages => "index-messages",
+            Self::IndexFootprints => "index-footprints",
+            Self::PruneFootprints => "prune-footprints",
+            Self::FinishErasures => "finish-erasures",
+            Self::RewriteFiles => "rewrite-files",
         }
     }
 
     /// Whether one pass covers the whole cluster. Otherwise each node has its own.
     pub fn is_cluster_wide(self) -> bool {
-        !matches!(self, Self::Scrub | Self::IndexMessages)
+        !matches!(self, Self::Scrub | Self::IndexMessages | Self::RewriteFiles)
     }
 }
 
@@ -71,6 +83,8 @@ pub struct PassProgress {
     pub finished_at: Option<TimestampMs>,
     /// When the next pass begins, or when the running one was due. None without a schedule.
     pub due_at: Option<TimestampMs>,
+    /// The goal of the last pass that has finished.
+    pub reached: u64,
 }
 
 /// A pass that has begun.
@@ -82,30 +96,36 @@ pub struct RunningPass {
     pub position: Vec<u8>,
     /// How much of it is done, 0 to 99.
     pub percent: u8,
+    /// What it will have reached, as a number that only its kind knows. 0 for a pass with a schedule.
+    pub goal: u64,
 }
 
 impl PassProgress {
     /// Begins a pass, unless one runs.
-    pub fn begin(&mut self, now: TimestampMs) {
+    pub fn begin(&mut self, goal: u64, now: TimestampMs) {
         if self.running.is_none() {
-            self.advance(Vec::new(), 0, now);
+            self.running = Some(RunningPass {
+                started_at: now,
+                goal,
+                ..RunningPass::default()
+            });
+            self.touch(now);
         }
     }
 
     /// Records that the pass has reached a position. Begins a pass if none runs.
     pub fn advance(&mut self, position: Vec<u8>, percent: u8, now: TimestampMs) {
-        let started_at = self.running.as_ref().map_or(now, |pass| pass.started_at);
-        self.running = Some(RunningPass {
-            started_at,
-            position,
-            percent: percent.min(99),
-        });
+        self.begin(0, now);
+        if let Some(pass) = &mut self.running {
+            (pass.position, pass.percent) = (position, percent.min(99));
+        }
         self.touch(now);
     }
 
     /// Records the end of the pass, and when the next one begins.
     pub fn finish(&mut self, now: TimestampMs, next_due_at: Option<TimestampMs>) {
-        (self.running, self.finished_at, self.due_at) = (None, Some(now), next_due_at);
+        self.reached = self.running.take().map_or(self.reached, |pass| pass.goal);
+        (self.finished_at, self.due_at) = (Some(now), next_due_at);
         self.touch(now);
     }
 
@@ -153,7 +173,7 @@ mod tests {
         let mut progress = PassProgress::default();
         assert!(!progress.is_overdue(day(100), true));
 
-        progress.begin(day(100));
+        progress.begin(0, day(100));
         assert!(!progress.is_overdue(day(101), true));
         assert!(progress.is_overdue(day(102), true));
         assert!(!progress.is_overdue(day(102), false));
@@ -170,7 +190,7 @@ mod tests {
     #[test]
     fn each_change_is_later_although_the_clock_goes_back() {
         let mut progress = PassProgress::default();
-        progress.begin(day(5));
+        progress.begin(0, day(5));
         progress.advance(vec![1], 100, day(3));
         let advanced = progress.clone();
         progress.finish(day(2), None);

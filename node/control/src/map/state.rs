@@ -195,6 +195,18 @@ impl MetaState {
         !self.is_read_only() && !self.awaits_ledger()
     }
 
+    /// Whether the footprint index has all data, so that an erasure need not scan.
+    pub fn has_footprint_index(&self) -> bool {
+        let pass = self.passes.get(&PassKind::IndexFootprints);
+        pass.is_some_and(|pass| pass.reached >= self.footprint_index_goal())
+    }
+
+    /// What the pass that fills the footprint index must have reached. A rewind may lose the work of an
+    /// earlier one.
+    pub fn footprint_index_goal(&self) -> u64 {
+        self.rewound_at.0.unsigned_abs() + 1
+    }
+
     /// The id of the cluster that has taken over from this one, if one has.
     pub fn replaced_by(&self) -> Option<&str> {
         self.demotion.as_ref()?.replaced_by()

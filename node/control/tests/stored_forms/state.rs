@@ -101,9 +101,11 @@ pub fn pass_progress() -> PassProgress {
             started_at: TimestampMs(412),
             position: vec![7, 200],
             percent: 41,
+            goal: 415,
         }),
         finished_at: Some(TimestampMs(413)),
         due_at: Some(TimestampMs(414)),
+        reached: 416,
     }
 }
 
@@ -117,6 +119,10 @@ fn add_passes(forms: &mut Forms) {
         PassKind::CollectSegments,
         PassKind::BaseBackup,
         PassKind::IndexMessages,
+        PassKind::IndexFootprints,
+        PassKind::PruneFootprints,
+        PassKind::FinishErasures,
+        PassKind::RewriteFiles,
     ]);
 }
 

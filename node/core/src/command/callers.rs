@@ -107,6 +107,8 @@ impl Command {
             | Command::ModerateMessage(_)
             | Command::ResolveReport(_)
             | Command::RecordErasure(_)
+            | Command::ChangeErasure(_)
+            | Command::UpdateFootprints(_)
             | Command::Checksum(_)
             | Command::Split(_)
             | Command::PrepareMerge(_)

@@ -1,5 +1,5 @@
-//! The jobs of a shard's leader, and when they are due: timers, the work for notifications, and the
-//! uploads to the ledger.
+//! The jobs of a shard's leader, and when they are due: timers, the work for notifications, the
+//! uploads to the ledger, and erasures.
 //!
 //! A job is a key of the state. The keys of a slot are ordered by priority and time, so a leader
 //! holds only the due jobs that it runs, and a [`JobSchedule`] of its slots.
@@ -46,6 +46,8 @@ pub enum Priority {
     File = 5,
     /// Uploads to the ledger, which wait for its object store.
     Ledger = 6,
+    /// Erasures of users.
+    Erasure = 7,
 }
 
 impl Priority {
@@ -56,7 +58,9 @@ impl Priority {
 
     /// All priorities.
     pub fn all() -> impl Iterator<Item = Priority> {
-        let others = Self::TIMERS.into_iter().chain([Priority::Ledger]);
+        let others = Self::TIMERS
+            .into_iter()
+            .chain([Priority::Ledger, Priority::Erasure]);
         Self::NOTIFICATIONS.into_iter().chain(others)
     }
 }
@@ -93,6 +97,9 @@ pub enum Job {
     /// Upload an entry to the ledger.
     #[codec(tag = Job::LEDGER)]
     Ledger(Box<LedgerEntry>),
+    /// Remove the data of a user from all answers.
+    #[codec(tag = Job::ERASE)]
+    Erase(UserId),
 }
 
 impl Job {
@@ -102,6 +109,7 @@ impl Job {
     pub(crate) const RELEASE: u8 = 4;
     pub(crate) const TIMER: u8 = 5;
     pub(crate) const LEDGER: u8 = 6;
+    pub(crate) const ERASE: u8 = 7;
 }
 
 /// A job with its place in the state.
@@ -148,7 +156,7 @@ pub struct JobSchedule {
     /// The entries of `times` in the order of their times, with one set for each priority. The
     /// priorities are numbered from 1, so the index is one less. A new priority must raise the
     /// length, and appear in [`Priority::all`].
-    queues: [BTreeSet<(TimestampMs, Slot)>; 6],
+    queues: [BTreeSet<(TimestampMs, Slot)>; 7],
 }
 
 impl JobSchedule {

@@ -72,12 +72,12 @@ pub struct JobPlan {
     pub advance: AdvanceJob,
 }
 
-/// Reads the next step of a job. None for [`Job::Notify`], a timer, an entry of the ledger, and a job
-/// that has ended.
+/// Reads the next step of a job. None for [`Job::Notify`], a timer, an entry of the ledger, an erasure,
+/// and a job that has ended.
 pub fn job_plan(view: &impl ReadView, job: &DueJob) -> Option<JobPlan> {
     let (mut notify, mut release) = (None, None);
     let step = match &job.job {
-        Job::Notify(..) | Job::Timer(_) | Job::Ledger(_) => return None,
+        Job::Notify(..) | Job::Timer(_) | Job::Ledger(_) | Job::Erase(_) => return None,
         // A device no longer uses this push token, so the token's shard must drop its claim.
         Job::Release(token, registration) => {
             release = Some(ReleasePushToken {

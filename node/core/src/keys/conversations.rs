@@ -11,7 +11,9 @@
 
 use bytes::Bytes;
 
-use super::{Key, KeyRange, Keys, ParsePart, Part, RawKey, SharedErasure, Table};
+use super::slots::OF_ENTRIES;
+use super::{FOOTPRINT, Key, KeyRange, Keys, ParsePart, Part, RawKey, SharedErasure, Table};
+use crate::erasure::footprints::BLOCK_ENTRIES;
 use crate::groups::settings::GroupText;
 use crate::ids::{ClientMessageId, ConversationId, MessageId, Seq, TimestampMs, UserId};
 use crate::jobs::timers::Timer;
@@ -153,6 +155,13 @@ impl<'a> ConversationKeys<'a> {
     /// The bounds of all [`Self::reactions`] and [`Self::own_reactions`] to a message.
     pub fn reactions_to(&self, seq: Seq) -> KeyRange<(), ()> {
         Table::from(self.prefix(REACTION).with_inner(&seq)).all()
+    }
+
+    /// The key of the footprint of a user's entry. It needs no copy of the ids.
+    #[inline]
+    pub(crate) fn entry_footprint(&self, sender: &UserId, seq: Seq) -> Key<()> {
+        let parts = (sender, (OF_ENTRIES, (self.id, seq.0 / BLOCK_ENTRIES)));
+        RawKey::new(self.slot, FOOTPRINT).with(&parts).into()
     }
 
     /// The key of [`Timer::Expire`].

@@ -206,6 +206,23 @@ pub fn slot_of(key: &[u8]) -> Option<Slot> {
     Some(Slot(u16::from_be_bytes([bytes[0], bytes[1]])))
 }
 
+/// A prefix of a key that has only ids and numbers, and so may outlive the erasure of a user. Keys of other
+/// kinds may have words of names, and keep only their slot and their kind.
+pub fn without_texts(key: &[u8]) -> &[u8] {
+    let has_only_ids = kind_of(key).is_some_and(|number| {
+        let mut shared = ConversationKeys::KINDS.iter().chain(SlotKeys::KINDS);
+        let mut own = UserKeys::KINDS.iter();
+        number == MESSAGE
+            || shared.any(|kind| kind.number == number && kind.erase == SharedErasure::Keep)
+            || own.any(|kind| kind.number == number && kind.erase == UserErasure::Keep)
+    });
+    if has_only_ids {
+        key
+    } else {
+        &key[..key.len().min(3)]
+    }
+}
+
 /// The slot, the priority and the time in the key of a job.
 pub(crate) fn wakeup_of(key: &[u8]) -> Option<Wakeup> {
     let slot = slot_of(key)?;

@@ -19,6 +19,8 @@ use bytes::{Bytes, BytesMut};
 use carillon_codec::Reader;
 
 use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
+use crate::contacts::consent::RecordOwner;
+use crate::erasure::footprints::Footprint;
 use crate::files::{FileUse, Holder, MediaId};
 use crate::ids::{ConversationId, MessageId, SLOTS, Seq, Slot, TimestampMs, UserId};
 use crate::jobs::timers::Timer;
@@ -29,9 +31,10 @@ use crate::moderation::reports::{ReportId, ReportState};
 use crate::names::{Term, UserList};
 use crate::notifications::push::TokenHash;
 use crate::records::{
-    AuditRecord, ConversationKind, DeadLetterRecord, ErasureRecord, ExpiredSteps, FileRecord,
-    FiltersRecord, ReferenceRecord, ReportRecord, ReportedMessageRecord, ReporterRecord,
-    RoleRecord, SegmentUse, SourceShard, StatementRecord, TokenOwners, WebhookRecord,
+    AuditRecord, ConversationKind, DeadLetterRecord, ErasureProgress, ErasureRecord, ExpiredSteps,
+    FileRecord, FileRewrite, FiltersRecord, ReferenceRecord, ReportRecord, ReportedMessageRecord,
+    ReporterRecord, RoleRecord, SegmentUse, SourceShard, StatementRecord, TokenOwners,
+    WebhookRecord,
 };
 use crate::reply::StepRecord;
 use crate::retries::idempotency::{IdempotencyKey, Step};
@@ -71,6 +74,16 @@ crate::kinds! {
     FILTERS = 80: filters() -> Key<FiltersRecord>, erase: Keep;
     /// The last erasure of users, in [`ERASURE_SLOT`](crate::records::ERASURE_SLOT).
     LAST_ERASURE = 121: last_erasure() -> Key<ErasureRecord>, erase: Keep;
+    /// The latest erasure of each user, in the same slot.
+    ERASURE = 150: erasures() -> Table<UserId, ErasureProgress>, erase: Keep;
+    /// The erasures whose data is hidden but may be in files, in the same slot: by their number, with
+    /// the time of their request.
+    HIDDEN_ERASURE = 151: hidden_erasures() -> Table<(MessageId, (TimestampMs, UserId)), ()>,
+        erase: Keep;
+    /// The latest request to rewrite the nodes' files, in the same slot.
+    FILE_REWRITE = 152: file_rewrite() -> Key<FileRewrite>, erase: Keep;
+    /// The footprint index: the places of this slot in which a user has left something.
+    FOOTPRINT = 153: footprints(user: &UserId) -> Table<Footprint, ()>, erase: Keep;
     /// The audit log, oldest first. It has no content, and must still show who has read or erased
     /// the data of an erased user.
     AUDIT = 90: audit_records() -> Table<AuditId, AuditRecord>, erase: Keep;
@@ -274,6 +287,47 @@ impl SlotKeys {
     }
 }
 
+/// The tags of footprints in keys. They are on disk and never change.
+pub(super) const OF_ENTRIES: u8 = 1;
+const OF_TEXTS: u8 = 2;
+const OF_USER_CONSENT: u8 = 3;
+const OF_GROUP_CONSENT: u8 = 4;
+const OF_REPORTED: u8 = 5;
+
+impl Part for Footprint {
+    fn write(&self, key: &mut RawKey) {
+        match self {
+            Footprint::Entries(conversation, block) => {
+                (OF_ENTRIES, (conversation, block)).write(key)
+            }
+            Footprint::Texts(conversation) => (OF_TEXTS, conversation).write(key),
+            Footprint::Consent(RecordOwner::User(owner)) => (OF_USER_CONSENT, owner).write(key),
+            Footprint::Consent(RecordOwner::Group { group, outsider }) => {
+                (OF_GROUP_CONSENT, (group, outsider)).write(key)
+            }
+            Footprint::Report(report) => (OF_REPORTED, report).write(key),
+        }
+    }
+}
+
+impl ParsePart for Footprint {
+    fn parse(bytes: &[u8]) -> Option<Footprint> {
+        let (tag, rest) = bytes.split_first()?;
+        match *tag {
+            OF_ENTRIES => ParsePart::parse(rest).map(|(of, block)| Footprint::Entries(of, block)),
+            OF_TEXTS => ParsePart::parse(rest).map(Footprint::Texts),
+            OF_USER_CONSENT => ParsePart::parse(rest)
+                .map(RecordOwner::User)
+                .map(Footprint::Consent),
+            OF_GROUP_CONSENT => ParsePart::parse(rest).map(|(group, outsider)| {
+                Footprint::Consent(RecordOwner::Group { group, outsider })
+            }),
+            OF_REPORTED => ParsePart::parse(rest).map(Footprint::Report),
+            _ => None,
+        }
+    }
+}
+
 impl Part for LedgerEntry {
     fn write(&self, key: &mut RawKey) {
         let mut bytes = BytesMut::new();
@@ -383,6 +437,7 @@ impl Part for Job {
             Job::Mentions(of, seq) => (Job::MENTIONS, (of, seq)).write(key),
             Job::Release(token, id) => (Job::RELEASE, (token, id)).write(key),
             Job::Ledger(entry) => (Job::LEDGER, &**entry).write(key),
+            Job::Erase(user) => (Job::ERASE, user).write(key),
             Job::Timer(timer) => (Job::TIMER, timer).write(key),
         }
     }
@@ -400,6 +455,7 @@ impl ParsePart for Job {
                 .read_all()
                 .ok()
                 .map(Job::Ledger),
+            Job::ERASE => ParsePart::parse(rest).map(Job::Erase),
             Job::TIMER => ParsePart::parse(rest).map(Job::Timer),
             _ => None,
         }

@@ -375,6 +375,18 @@ pub struct Entry<'a, I, R> {
     types: PhantomData<(I, R)>,
 }
 
+impl<'a, I, R> Entry<'a, I, R> {
+    /// An entry whose id is all of its key after the slot and the kind.
+    pub(crate) fn after_kind(key: &'a [u8], value: &'a [u8]) -> Self {
+        Entry {
+            key,
+            value,
+            id_at: 3,
+            types: PhantomData,
+        }
+    }
+}
+
 impl<I: ParsePart, R> Entry<'_, I, R> {
     /// The id in the table.
     pub fn id(&self) -> I {

@@ -87,6 +87,7 @@ impl Driver {
         self.check_conversations();
         self.check_deliveries();
         self.check_replay(boundaries);
+        crate::footprints::compare_with_scan(&self.view);
     }
 
     /// Checks that timelines, rules and members equal the model's.

@@ -121,7 +121,7 @@ fn reaction_costs_the_same_in_groups_of_any_size() {
                 effects.side_effect,
                 Some(SideEffect::Revised { .. })
             ));
-            assert!(cost.writes <= 6, "{cost:?} with {members} members");
+            assert!(cost.writes <= 7, "{cost:?} with {members} members");
             cost
         });
         let summary = read::conversation(&chat.view, &team).expect("the group exists");

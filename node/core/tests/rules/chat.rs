@@ -25,8 +25,8 @@ use carillon_core::view::{ReadView, ScanCallback};
 use carillon_core::webhooks::WebhookPolicy;
 use carillon_core::*;
 
-use crate::baseline;
 use crate::rules::counting::{Cost, CountingView};
+use crate::{baseline, footprints};
 
 pub const START: TimestampMs = TimestampMs(MESSAGE_ID_EPOCH_MS + 1_000);
 
@@ -67,6 +67,8 @@ pub struct Chat {
     pub inbox_ttl_s: u32,
     pub push_delay_ms: Option<u32>,
     pub tenancy: Tenancy,
+    /// The number of applied commands; none after one of cluster version 1, which writes no footprints.
+    pub indexed_commands: Option<u32>,
 }
 
 impl Chat {
@@ -80,6 +82,7 @@ impl Chat {
             inbox_ttl_s: 0,
             push_delay_ms: None,
             tenancy: Tenancy::default(),
+            indexed_commands: Some(0),
         }
     }
 
@@ -102,7 +105,25 @@ impl Chat {
         let mut cx = ApplyContext::new(ShardId(1), SlotRange::ALL, self.now, &mut self.clock)
             .with_batch_context(batch_context);
         let mut view = CountingView::new(&mut self.view);
-        (apply(&mut view, &mut cx, command), view.cost())
+        let result = (apply(&mut view, &mut cx, command), view.cost());
+        self.check_footprints();
+        result
+    }
+
+    /// Checks the footprint index after each of the first commands, and then ever more rarely.
+    fn check_footprints(&mut self) {
+        let is_indexed = self.cluster_version >= ClusterVersion::V2;
+        let counted = self.indexed_commands.filter(|_| is_indexed);
+        self.indexed_commands = counted.map(|commands| commands + 1);
+        let Some(commands) = counted.filter(|_| self.view.len() <= footprints::KEYS_MAX) else {
+            return;
+        };
+        if commands < 32 || commands.is_power_of_two() {
+            assert_eq!(footprints::missing(&self.view), []);
+        }
+        if commands >= 4 && commands.is_power_of_two() {
+            footprints::compare_with_scan(&self.view);
+        }
     }
 
     pub fn send(&mut self, to: &str, sender: &str, id: &str) -> Reply {

@@ -1,6 +1,10 @@
-//! The erasure of the texts that a user has written outside of messages.
+//! The erasure of the texts that a user has written outside of messages, the footprint index, and the
+//! progress of erasures.
 
-use carillon_core::command::{ChangeGroup, ChangeRelation, ChangeSupport, CreateGroup, EraseTexts};
+use carillon_core::command::{
+    ChangeErasure, ChangeGroup, ChangeRelation, ChangeSupport, CreateGroup, EraseTexts,
+    ErasureChange,
+};
 use carillon_core::contacts::RelationChange;
 use carillon_core::groups::settings::{GroupChange, Role, SettingsChange};
 use carillon_core::records::ConversationKind;
@@ -8,6 +12,7 @@ use carillon_core::support::{Rating, SupportChange};
 use carillon_core::text::Text;
 use carillon_core::*;
 
+use crate::footprints;
 use crate::rules::chat::{Chat, conversation, user, users};
 
 const CONVERSATIONS: [&str; 4] = [
@@ -46,9 +51,14 @@ fn erase(chat: &mut Chat, id: &str) -> usize {
     commands
 }
 
-/// Al has created a support team. Eve, an admin, has changed its texts, and is a customer, too.
 fn written() -> Chat {
     let mut chat = Chat::new();
+    write_texts(&mut chat);
+    chat
+}
+
+/// Al creates a support team. Eve, an admin, changes its texts, and is a customer, too.
+fn write_texts(chat: &mut Chat) {
     let name = |name: &'static str| ConversationName::parse(name).expect("a valid name");
     let settings = SettingsChange {
         avatar_url: Some(Text::cut("avatar by al")),
@@ -103,7 +113,6 @@ fn written() -> Chat {
         actor: user("eve"),
         change: RelationChange::Request(Text::cut("request by eve")),
     });
-    chat
 }
 
 #[test]
@@ -155,4 +164,81 @@ fn cluster_keeps_only_the_last_erasure() {
         assert_eq!(key.get(&chat.view), Some(erasure));
     }
     assert_eq!(chat.view.len(), 1);
+}
+
+#[test]
+fn erasure_reads_one_block_of_a_long_timeline_also_with_data_from_before_the_index() {
+    for cluster_version in [version::ClusterVersion::V1, version::ClusterVersion::MAX] {
+        let mut chat = Chat {
+            cluster_version,
+            ..Chat::new()
+        };
+        write_texts(&mut chat);
+        for number in 0..2_000 {
+            let sender = if number == 1_000 { "eve" } else { "al" };
+            chat.sent("desk", sender, &number.to_string());
+        }
+        let is_old = cluster_version < version::ClusterVersion::V2;
+        assert_eq!(!footprints::missing(&chat.view).is_empty(), is_old);
+        footprints::run_passes(&mut chat.view);
+
+        let eve = user("eve");
+        let footprints = read::footprints(&chat.view, SlotRange::ALL, &eve, None).items;
+        let left_at = |footprint| read::unrestricted::left_at(&chat.view, &eve, footprint, None);
+        // The first block has her system message.
+        let entries: u64 = footprints
+            .iter()
+            .map(|footprint| left_at(footprint).entries)
+            .sum();
+        assert!(
+            entries < 2 * erasure::footprints::BLOCK_ENTRIES + 20,
+            "{entries}"
+        );
+        footprints::compare_with_scan(&chat.view);
+    }
+}
+
+#[test]
+fn rewrite_finishes_only_the_erasures_that_were_hidden_before_it() {
+    let mut chat = Chat::new();
+    let change = |chat: &mut Chat, change| {
+        chat.now = chat.now.later(1_000);
+        assert_eq!(chat.apply(ChangeErasure { change }).reply, Reply::Done);
+        read::unfinished_erasures(&chat.view)
+    };
+    let is_finished = |chat: &Chat, id| {
+        read::erasure(&chat.view, &user(id)).is_some_and(|of| of.finished_at.is_some())
+    };
+
+    // A repeated request does not move the deadline.
+    let requested = change(&mut chat, ErasureChange::Request(user("eve")));
+    assert_eq!(requested.oldest_running_at, Some(chat.now));
+    assert_eq!(
+        change(&mut chat, ErasureChange::Request(user("eve"))),
+        requested
+    );
+    // A later erasure that overtakes it does not, either.
+    change(&mut chat, ErasureChange::Hide(user("cy")));
+    let hidden = change(&mut chat, ErasureChange::Hide(user("eve")));
+    assert_eq!(hidden.oldest_running_at, None);
+    assert_eq!(hidden.oldest_hidden_at, requested.oldest_running_at);
+
+    // Al returns, and is erased again while the files are rewritten.
+    let through = change(&mut chat, ErasureChange::Hide(user("al")))
+        .last_hidden
+        .unwrap();
+    assert_eq!(
+        change(&mut chat, ErasureChange::RewriteFiles(through)).rewrite_through,
+        through
+    );
+    let again = change(&mut chat, ErasureChange::Hide(user("al"))).last_hidden;
+    let left = change(&mut chat, ErasureChange::Finish(through));
+    assert_eq!(left.first_hidden, again);
+    assert!(is_finished(&chat, "eve") && !is_finished(&chat, "al"));
+
+    assert_eq!(
+        change(&mut chat, ErasureChange::Finish(again.unwrap())).last_hidden,
+        None
+    );
+    assert!(is_finished(&chat, "al"));
 }

@@ -127,7 +127,7 @@ fn changes_are_reset_after_ten_thousand_changed_messages() {
     assert_eq!(first(&chat, 0), Some(2));
     let before = chat.view.clone();
     let (_, cost) = chat.apply_counted(reaction("team", "bo", CHANGED + 2, "👍"));
-    assert!(cost.writes <= 6, "{cost:?}");
+    assert!(cost.writes <= 7, "{cost:?}");
     assert_eq!((first(&chat, 2), first(&chat, 3)), (None, Some(3)));
     // A query that runs meanwhile has the evicted message, or tells the device to read all again.
     for reads in 0..4 {

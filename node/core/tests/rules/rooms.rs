@@ -85,8 +85,8 @@ fn room_visitors_read_and_write_without_records() {
     let keys = chat.view.len();
     assert_eq!(chat.finds("cy"), Some(Role::Member));
     chat.sent(ROOM, "cy", "1");
-    // The new keys are the message, its deduplication record with a timer, and the outbox marker.
-    assert_eq!(chat.view.len(), keys + 4);
+    // The new keys are the message, its footprint, its deduplication record with a timer, and the outbox marker.
+    assert_eq!(chat.view.len(), keys + 5);
     chat.deliver_all(ROOM);
     assert_eq!((chat.inbox("cy"), chat.members()), (0, (2, 2)));
     let large_group_summaries = chat.large_group_summaries(&user("al"));

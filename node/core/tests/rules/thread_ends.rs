@@ -49,7 +49,9 @@ fn busy_thread() -> Chat {
 #[track_caller]
 fn assert_no_record_of_a_thread(chat: &Chat) {
     let names_thread = |bytes: &[u8]| bytes.windows(7).any(|part| part == b"thread:");
-    let mut left = Vec::from_iter(chat.view.iter());
+    let mut view = chat.view.clone();
+    crate::footprints::run_passes(&mut view);
+    let mut left = Vec::from_iter(view.iter());
     left.retain(|(key, value)| {
         let kind = keys::kind_of(key);
         let is_in_parent = matches!(kind, Some(keys::THREAD | keys::JOINED_THREAD));

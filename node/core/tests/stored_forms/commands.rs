@@ -45,6 +45,7 @@ pub fn add(forms: &mut Forms) {
         crate::stored_forms::push::commands(),
         crate::stored_forms::threads::commands(),
         crate::stored_forms::ledger::commands(),
+        crate::stored_forms::erasures::commands(),
         crate::stored_forms::idempotency::commands(),
     ];
     forms.add_variants(&commands.concat());

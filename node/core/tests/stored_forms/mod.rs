@@ -7,6 +7,7 @@ mod audit;
 mod changes;
 mod commands;
 mod consent;
+mod erasures;
 mod feeds;
 mod files;
 mod fixture;
@@ -57,6 +58,7 @@ fn binary_forms_are_unchanged() {
     push::add(&mut forms);
     threads::add(&mut forms);
     ledger::add(&mut forms);
+    erasures::add(&mut forms);
     idempotency::add(&mut forms);
     forms.compare();
 }

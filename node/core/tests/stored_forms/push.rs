@@ -248,6 +248,7 @@ fn add_variants(forms: &mut Forms) {
         Job::Release(TokenHash(7), registration),
         Job::Timer(Timer::Trim(id("team"))),
         Job::Ledger(crate::stored_forms::ledger::entry()),
+        Job::Erase(id("ann")),
     ]);
     forms.add_variants(&[
         JobStep::Postpone,

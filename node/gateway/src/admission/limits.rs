@@ -41,6 +41,8 @@ pub struct Limits {
     pub locked_profile_fields: Vec<ProfileField>,
     /// How far the clock that signs tokens may be ahead.
     pub token_clock_skew: Duration,
+    /// The time after its request by which an erasure is finished.
+    pub erasure_deadline: Duration,
     /// The rate limits of each user.
     pub rate_limits: RateLimits,
     /// Which of a user's devices may be connected at the same time.
@@ -64,6 +66,7 @@ impl Default for Limits {
             reports: ReportRules::default(),
             locked_profile_fields: Vec::new(),
             token_clock_skew: Duration::ZERO,
+            erasure_deadline: Duration::from_secs(28 * 24 * 60 * 60),
             rate_limits: RateLimits::default(),
             concurrent_devices: ConcurrentDevices::default(),
         }

@@ -10,6 +10,7 @@
 
 mod dead_letters;
 mod diagnosis;
+mod erasure;
 mod filters;
 mod groups;
 mod import;
@@ -138,6 +139,7 @@ impl Call {
         request: v1::ReactivateUserRequest,
     ) -> Result<v1::ReactivateUserResponse, Failure> {
         let id = UserId::parse(request.user_id)?;
+        self.check_not_erasing(&id).await?;
         let user = Some(self.change_account(id, AccountChange::Reactivate).await?);
         Ok(v1::ReactivateUserResponse { user })
     }

@@ -176,6 +176,8 @@ pub enum Compaction {
         segment: SegmentId,
         /// The number of its messages that all shards together refer to.
         messages: u64,
+        /// One expired message is enough, because it may be that of an erased user.
+        is_erasure: bool,
     },
     /// The small segments, if there are many. They become one.
     #[codec(tag = 2)]

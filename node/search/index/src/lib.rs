@@ -56,7 +56,7 @@ pub use self::search::{
 };
 pub use self::stems::Language;
 pub use self::words::{WORD_BYTES_MAX, Word, words};
-pub use self::writer::Writer;
+pub use self::writer::{Compaction, Writer};
 
 /// A range of consecutive slots.
 pub type SlotRange = RangeInclusive<u16>;

@@ -9,15 +9,17 @@
 //! of the conversation's id. The hash has a random seed, so no client can choose ids that collide.
 
 use std::collections::HashMap;
+use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use tantivy::index::{SegmentId, SegmentMeta};
-use tantivy::indexer::{LogMergePolicy, NoMergePolicy};
+use tantivy::indexer::LogMergePolicy;
 use tantivy::query::EmptyQuery;
-use tantivy::{IndexReader, IndexWriter, TantivyDocument};
+use tantivy::{FutureResult, IndexReader, IndexWriter, TantivyDocument};
 
 use crate::directory::{CloseGuard, InUseMarker};
 use crate::doc_ranges::{DocRangeQuery, DocSelector};
@@ -32,12 +34,20 @@ const MERGED_MIN: usize = 8;
 const MERGED_MESSAGES_MAX: usize = 2_000_000;
 /// Fraction of removed messages above which a segment is rewritten.
 const REMOVED_MAX: f32 = 0.3;
-/// Interval between two checks whether earlier merges have released their files.
-const MERGE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Maximum number of these checks: about 5 minutes of waiting, after which the compaction fails.
-const MERGE_CHECKS_MAX: usize = 3_000;
+/// Interval between two checks whether a merge has ended.
+const MERGE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Length of a segment's id, with which the names of its files begin.
 const SEGMENT_ID_CHARACTERS: usize = 32;
+
+/// The progress of rewriting the segments with removed messages.
+pub struct Compaction {
+    /// The segments that may have words of these messages.
+    dirty: Vec<SegmentId>,
+    /// Segments that have none, although later removals may mark them.
+    clean: Vec<SegmentId>,
+    /// The dirty segment that is being rewritten.
+    merge: Option<(SegmentId, FutureResult<Option<SegmentMeta>>)>,
+}
 
 /// Changes the index. Changes are visible to searches after [`Writer::commit`]. Dropping the writer
 /// discards uncommitted changes.
@@ -126,59 +136,89 @@ impl Writer {
             .delete_term(self.fields.tag(Tag::Sender(sender)));
     }
 
-    /// Commits like [`Writer::commit`], and rewrites all segments with removed messages, so that no
-    /// file has their words. Blocks until the old files are deleted.
+    /// Begins to rewrite all segments with messages whose removal is committed, so that no file has their
+    /// words. [`Writer::compact`] does the work.
     ///
     /// # Errors
     /// [`SearchError`].
-    pub fn commit_and_compact(&mut self, watermark: &[u8]) -> Result<(), SearchError> {
-        // The commit would start merges of the same segments.
-        self.writer.set_merge_policy(Box::new(NoMergePolicy));
-        let compacted = self.commit(watermark).and_then(|()| self.compact());
-        // Allow merges again, also after a failure.
-        configure(&self.writer)?;
-        compacted
+    pub fn begin_compaction(&self) -> Result<Compaction, SearchError> {
+        let (clean, dirty) = self.segment_ids()?;
+        Ok(Compaction {
+            clean,
+            dirty,
+            merge: None,
+        })
     }
 
-    /// Rewrites each *dirty* segment, which has removed messages. Then waits until only the files
-    /// of clean segments remain: a merge from before this call may still hold others.
-    fn compact(&mut self) -> Result<(), SearchError> {
-        for _ in 0..MERGE_CHECKS_MAX {
-            let (clean, dirty) = self.segment_ids()?;
-            let has_file_of_other_segment = |writer: &IndexWriter| {
-                let files = writer.index().directory().list_managed_files();
-                let mut names = files
-                    .iter()
-                    .filter_map(|file| file.to_str()?.split('.').next());
-                names.any(|name| {
-                    name.len() == SEGMENT_ID_CHARACTERS
-                        && clean.iter().all(|id| id.uuid_string() != name)
-                })
-            };
-            if dirty.is_empty() {
-                // The reader keeps the files of its segments in use, so it must move to the new
-                // ones first.
-                self.reload()?;
-                self.writer.garbage_collect_files().wait()?;
-                if !has_file_of_other_segment(&self.writer) {
-                    return Ok(());
-                }
-                std::thread::sleep(MERGE_CHECK_INTERVAL);
+    /// Continues a compaction for about this time. Returns true when the old files are deleted. Merges
+    /// have their own thread, so you can add and commit messages between two calls.
+    ///
+    /// # Errors
+    /// [`SearchError`].
+    pub fn compact(
+        &mut self,
+        compaction: &mut Compaction,
+        time: Duration,
+    ) -> Result<bool, SearchError> {
+        let began = Instant::now();
+        while !self.advance(compaction)? {
+            if began.elapsed() >= time {
+                return Ok(false);
             }
-            for id in dirty {
-                // A merge of one segment rewrites it without its removed messages.
-                let Err(error) = self.writer.merge(&[id]).wait() else {
-                    continue;
-                };
-                // An earlier merge may have replaced the segment, and not have saved the list of
-                // segments yet. The collection runs on the same thread, so it waits for that.
-                self.writer.garbage_collect_files().wait()?;
-                if self.segment_ids()?.1.contains(&id) {
-                    return Err(error.into());
+            std::thread::sleep(MERGE_CHECK_INTERVAL);
+        }
+        Ok(true)
+    }
+
+    /// Starts the next merge, unless one runs. Returns true at the end.
+    fn advance(&mut self, compaction: &mut Compaction) -> Result<bool, SearchError> {
+        if let Some((id, mut merge)) = compaction.merge.take() {
+            match Pin::new(&mut merge).poll(&mut Context::from_waker(Waker::noop())) {
+                Poll::Pending => {
+                    compaction.merge = Some((id, merge));
+                    return Ok(false);
+                }
+                Poll::Ready(Ok(merged)) => {
+                    compaction.dirty.retain(|other| *other != id);
+                    compaction.clean.extend(merged.map(|segment| segment.id()));
+                }
+                Poll::Ready(Err(error)) => {
+                    // Another merge may have replaced the segment, and not have saved the list of
+                    // segments yet. The collection runs on the same thread, so it waits for that.
+                    self.writer.garbage_collect_files().wait()?;
+                    if self.segment_ids()?.1.contains(&id) {
+                        return Err(error.into());
+                    }
                 }
             }
         }
-        Err(std::io::Error::other("an earlier merge still uses its old files").into())
+
+        // If another merge has replaced a dirty segment, it may have begun before the removal. Its result
+        // then has the words.
+        let (clean, dirty) = self.segment_ids()?;
+        if !compaction.dirty.iter().all(|id| dirty.contains(id)) {
+            compaction.dirty.clone_from(&dirty);
+            compaction.dirty.retain(|id| !compaction.clean.contains(id));
+        }
+        if let Some(&id) = compaction.dirty.last() {
+            // A merge of one segment rewrites it without its removed messages.
+            compaction.merge = Some((id, self.writer.merge(&[id])));
+            return Ok(false);
+        }
+
+        // The reader keeps the files of its segments in use, so it must move to the new ones first.
+        // A merge from before the compaction may still hold others.
+        self.reload()?;
+        self.writer.garbage_collect_files().wait()?;
+        let files = self.writer.index().directory().list_managed_files();
+        let mut names = (files.iter()).filter_map(|file| file.to_str()?.split('.').next());
+        let is_live = |name: &str| {
+            clean
+                .iter()
+                .chain(&dirty)
+                .any(|id| id.uuid_string() == name)
+        };
+        Ok(names.all(|name| name.len() != SEGMENT_ID_CHARACTERS || is_live(name)))
     }
 
     /// The committed segments without removed messages, and those with some.
@@ -320,12 +360,16 @@ mod tests {
             writer.reader.searcher().doc_freq(&writer.fields.word(word))
         };
         assert_eq!(count(&writer, "secret")?, 1);
-        writer.commit_and_compact(b"three")?;
-        assert_eq!(
-            (count(&writer, "secret")?, count(&writer, "hello")?),
-            (0, 9)
-        );
-        assert_eq!(writer.watermark()?, Some(b"three".to_vec()));
+        // New messages do not wait for the compaction, and their removals do not prolong it.
+        let (mut compaction, mut seq) = (writer.begin_compaction()?, 10);
+        while !writer.compact(&mut compaction, std::time::Duration::ZERO)? {
+            writer.put(&[document(seq)])?;
+            writer.commit(b"two")?;
+            seq = 2 + (seq + 1) % 9;
+        }
+        assert_eq!(count(&writer, "secret")?, 0);
+        assert_eq!(writer.reader.searcher().num_docs(), 9);
+        assert_eq!(writer.watermark()?, Some(b"two".to_vec()));
         Ok(())
     }
 }

@@ -4,10 +4,10 @@
 //! that the checksums of files do not find.
 //!
 //! The pass divides the slots into *lanes*, and a step compares one range of keys in each. A large cluster has
-//! more lanes, so each node reads at about the configured rate. The stored position has only the remaining
-//! slots of each lane, because keys contain ids and names that must not outlive an erasure in the meta group.
+//! more lanes, so each node reads at about the configured rate. The stored position has only a prefix of
+//! each lane's next key, because keys may contain names that must not outlive an erasure in the meta group.
 //!
-//! Owner of the state: the next key of each lane. `findings` keeps the differences across restarts.
+//! Owner of the state: the whole next key of each lane. `findings` keeps the differences across restarts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,36 +17,60 @@ use anyhow::{Context as _, anyhow, ensure};
 use carillon_admin::{AdminService, ComparedRange, differ};
 use carillon_codec::{Decode, Encode, Record};
 use carillon_control::map::{PassKind, ShardDescriptor};
-use carillon_core::ids::{SLOTS, ShardId, Slot, SlotRange};
+use carillon_core::ids::{SLOTS, ShardId, Slot};
+use carillon_core::keys;
 use carillon_worker::{Pass, Step};
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use crate::node::Node;
 
-/// Maximum number of lanes. Their slots fit into the position that the meta group stores.
+/// Maximum number of lanes.
 const LANES_MAX: u16 = 64;
+/// Maximum size of a lane's stored key, in bytes, so that all fit into the position.
+const STORED_KEY_BYTES_MAX: usize = 120;
 /// Maximum interval at which replicas that differ are compared again.
 const RECOMPARE_INTERVAL_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// The remaining slots of each lane. Empty at the beginning of a pass.
+/// The keys that a lane has not compared yet.
+#[derive(Decode, Encode)]
+struct Lane {
+    /// A prefix of the first one.
+    from: Vec<u8>,
+    /// The slot of the last one.
+    last: Slot,
+}
+
+/// The lanes that are not done. Empty at the beginning of a pass.
 #[derive(Default, Decode, Encode)]
 struct Lanes {
-    remaining: Vec<SlotRange>,
+    remaining: Vec<Lane>,
+}
+
+impl Lane {
+    /// The number of slots that are not done.
+    fn slots(&self) -> usize {
+        (slot_of(&self.from).0..=self.last.0).count()
+    }
 }
 
 impl Record for Lanes {
     const NAME: &'static str = "position of the comparison of replicas";
 }
 
-/// Divides all slots into this many ranges of about the same size.
-fn lanes(count: u16) -> Vec<SlotRange> {
+/// Divides all slots into this many lanes of about the same size.
+fn lanes(count: u16) -> Vec<Lane> {
     let first = |lane: u16| (u32::from(SLOTS) * u32::from(lane) / u32::from(count)) as u16;
-    let range = |lane| SlotRange {
-        first: Slot(first(lane)),
+    let lane = |lane| Lane {
+        from: first(lane).to_be_bytes().into(),
         last: Slot(first(lane + 1) - 1),
     };
-    (0..count).map(range).collect()
+    (0..count).map(lane).collect()
+}
+
+/// The part of a key that the meta group stores. A new leader compares a little again from there.
+fn stored_part(key: &[u8]) -> &[u8] {
+    keys::without_texts(&key[..key.len().min(STORED_KEY_BYTES_MAX)])
 }
 
 /// The slot with which a key begins.
@@ -61,7 +85,7 @@ fn slot_of(key: &[u8]) -> Slot {
 struct CompareReplicas<'a> {
     node: &'a Node,
     admin: &'a AdminService,
-    /// The next key of each lane that has stopped within a slot. Without one, its slot begins again.
+    /// The whole next key of each lane, by the lane's last slot.
     next_keys: BTreeMap<Slot, Vec<u8>>,
 }
 
@@ -81,7 +105,7 @@ impl Pass for CompareReplicas<'_> {
             position.remaining = lanes(count.clamp(1, LANES_MAX.into()) as u16);
             self.next_keys.clear();
         }
-        let steps = (position.remaining.iter()).map(|lane| self.compare_next(*lane, bytes_max));
+        let steps = (position.remaining.iter()).map(|lane| self.compare_next(lane, bytes_max));
         let results = join_all(steps).await;
 
         // A lane that fails stays where it is, and holds up no other.
@@ -89,19 +113,18 @@ impl Pass for CompareReplicas<'_> {
         for (lane, result) in position.remaining.iter_mut().zip(results) {
             match result {
                 Ok((next_key, read_bytes)) => {
-                    self.next_keys.remove(&lane.first);
-                    lane.first = slot_of(&next_key);
-                    if lane.first <= lane.last {
-                        self.next_keys.insert(lane.first, next_key);
-                    }
+                    lane.from = stored_part(&next_key).into();
+                    self.next_keys.insert(lane.last, next_key);
                     bytes = bytes.max(read_bytes);
                 }
                 Err(error) => failure = Some(error),
             }
         }
-        position.remaining.retain(|lane| lane.first <= lane.last);
+        position
+            .remaining
+            .retain(|lane| slot_of(&lane.from) <= lane.last);
 
-        let remaining = position.remaining.iter().map(|lane| lane.slots().count());
+        let remaining = position.remaining.iter().map(Lane::slots);
         let done = usize::from(SLOTS) - remaining.sum::<usize>();
         match failure {
             Some(error) => Err(error),
@@ -114,24 +137,23 @@ impl Pass for CompareReplicas<'_> {
 impl CompareReplicas<'_> {
     /// Compares the next range of a lane, and records a difference. Returns the key after the range, and
     /// the number of bytes that a replica has read.
-    async fn compare_next(
-        &self,
-        lane: SlotRange,
-        bytes_max: u64,
-    ) -> anyhow::Result<(Vec<u8>, u64)> {
-        let meta = self.node.cluster().meta();
-        let shard = meta.map.shard_of(lane.first).context("no shard exists")?;
+    async fn compare_next(&self, lane: &Lane, bytes_max: u64) -> anyhow::Result<(Vec<u8>, u64)> {
+        let (meta, slot) = (self.node.cluster().meta(), slot_of(&lane.from));
+        let shard = meta.map.shard_of(slot).context("no shard exists")?;
         let id = shard.shard_id;
         if shard.replicas.len() == 1 {
             return Ok((shard.slots.key_end().into(), 0));
         }
 
-        let from_key = self.next_keys.get(&lane.first).cloned();
-        let from_key = from_key.unwrap_or_else(|| lane.key_start().into());
-        let range = self.compare(shard, &from_key, bytes_max).await;
+        // Another leader may have moved the lane meanwhile.
+        let whole_key = self.next_keys.get(&lane.last);
+        let from_key = whole_key
+            .filter(|key| stored_part(key) == lane.from)
+            .unwrap_or(&lane.from);
+        let range = self.compare(shard, from_key, bytes_max).await;
         let range = range.with_context(|| format!("cannot compare the replicas of shard {id}"))?;
         // The map here does not have a split yet.
-        ensure!(range.last_slot >= lane.first, "shard {id} is being split");
+        ensure!(range.last_slot >= slot, "shard {id} is being split");
 
         let bytes = range.replicas.iter().map(|of| of.bytes).max().unwrap_or(0);
         if differ(&range.replicas) {
@@ -209,11 +231,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn position_has_no_word_of_a_name() {
+        let key = [&[0, 7, keys::USER_TERM, 1][..], b"alice"].concat();
+        assert_eq!(stored_part(&key), [0, 7, keys::USER_TERM]);
+    }
+
+    #[test]
     fn lanes_have_each_slot_once_and_fit_into_the_meta_group() {
         for count in 1..=LANES_MAX {
-            let remaining = lanes(count);
-            let slots = remaining.iter().flat_map(|lane| lane.slots());
-            assert!(slots.eq(SlotRange::ALL.slots()), "{count} lanes");
+            let mut remaining = lanes(count);
+            let slots = remaining
+                .iter()
+                .flat_map(|lane| slot_of(&lane.from).0..=lane.last.0);
+            assert!(slots.eq(0..SLOTS), "{count} lanes");
+            for lane in &mut remaining {
+                lane.from = stored_part(&[keys::MESSAGE; keys::KEY_BYTES_MAX]).into();
+            }
             assert!(Lanes { remaining }.encoded().len() <= PASS_POSITION_BYTES_MAX);
         }
     }

@@ -101,7 +101,7 @@ impl Node {
         if let Some(cold) = &self.services.cold {
             cold.remember_lost(findings.lost_segments);
         }
-        *state.unreferenced_segments.lock() = findings.unreferenced_segments;
+        state.unreferenced_segments.lock().since = findings.unreferenced_segments;
         self.passes.restore(findings.passes);
     }
 
@@ -144,7 +144,7 @@ impl Node {
             checksums: checksums.collect(),
             lost_segments: cold.map(|cold| cold.lost_segments()).unwrap_or_default(),
             passes,
-            unreferenced_segments: state.unreferenced_segments.lock().clone(),
+            unreferenced_segments: state.unreferenced_segments.lock().since.clone(),
         }
     }
 }

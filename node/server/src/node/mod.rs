@@ -17,8 +17,9 @@
 //! - **Tokens:** `token_keys` fetches the keys of identity providers.
 //! - **Object stores:** `cold` offloads old messages, and `media` deletes unused uploads. `markers`
 //!   detects a copy of the cluster that uses the same stores.
-//! - **Cleanup:** `erasure` removes an erased user's bytes from the files, and `joint_config` finishes
-//!   interrupted changes of voters.
+//! - **Erasures:** `erasure` removes erased users' bytes from the files, and `erasure_deadline` decides when.
+//!   `footprint_index` maintains the index of where users have written.
+//! - **Cleanup:** `joint_config` finishes interrupted changes of voters.
 //! - **Stop:** `drain_clients` disconnects the clients of a drained node, and `shutdown` ends the node.
 //!
 //! The *meta group* is the Raft group with the list of nodes, the shard map and the cluster's
@@ -35,7 +36,9 @@ mod data;
 mod disk_pressure;
 mod drain_clients;
 mod erasure;
+mod erasure_deadline;
 mod findings;
+mod footprint_index;
 mod history;
 mod http;
 mod joint_config;
@@ -569,6 +572,11 @@ impl Node {
         task::spawn(self.clone().exit_when_revoked());
         task::spawn(self.clone().watch_failed_entries());
         task::spawn(self.clone().delete_replaced_data());
+
+        task::spawn(self.admin_service().run_erasures());
+        task::spawn(self.clone().finish_erasures());
+        task::spawn(self.clone().rewrite_files_on_request());
+        task::spawn(self.clone().maintain_footprint_index());
 
         task::spawn(self.clone().mark_stores());
         task::spawn(self.clone().upload_ledger());

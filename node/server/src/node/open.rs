@@ -448,6 +448,7 @@ fn limits(config: &Config) -> anyhow::Result<Limits> {
             .as_ref()
             .map(|auth| auth.clock_skew)
             .unwrap_or_default(),
+        erasure_deadline: config.store.erasure_deadline,
         rate_limits: config.clients.rate_limits()?,
         concurrent_devices: config.clients.concurrent_devices.into(),
     })

@@ -29,7 +29,7 @@ const RECORD_INTERVAL: Duration = Duration::from_secs(10);
 const HOUR_MS: i64 = 60 * 60 * 1_000;
 
 /// Each kind with its name in the admin API.
-const KINDS: [(PassKind, admin::PassKind); 8] = [
+const KINDS: [(PassKind, admin::PassKind); 12] = [
     (PassKind::Scrub, admin::PassKind::Scrub),
     (PassKind::IndexMessages, admin::PassKind::IndexMessages),
     (PassKind::CompareReplicas, admin::PassKind::CompareReplicas),
@@ -38,6 +38,10 @@ const KINDS: [(PassKind, admin::PassKind); 8] = [
     (PassKind::CompactSegments, admin::PassKind::CompactSegments),
     (PassKind::CollectSegments, admin::PassKind::CollectSegments),
     (PassKind::BaseBackup, admin::PassKind::BaseBackup),
+    (PassKind::IndexFootprints, admin::PassKind::IndexFootprints),
+    (PassKind::PruneFootprints, admin::PassKind::PruneFootprints),
+    (PassKind::FinishErasures, admin::PassKind::FinishErasures),
+    (PassKind::RewriteFiles, admin::PassKind::RewriteFiles),
 ];
 
 metrics! {
@@ -47,6 +51,8 @@ metrics! {
             ["kind"]);
         progress: Family<Gauge> = ("pass_progress_percent",
             "How much of the running pass is done; 0 while none runs", ["kind"]);
+        oldest_erasure: Gauge = ("erasure_oldest_age_seconds",
+            "Time since the request of the oldest unfinished erasure, on the meta group's leader; else 0");
     }
 }
 
@@ -67,20 +73,21 @@ impl Node {
     }
 
     /// Whether this node has a kind of pass now, by its role and its configuration.
-    fn has_pass(&self, kind: PassKind) -> bool {
+    pub(super) fn has_pass(&self, kind: PassKind) -> bool {
         let (meta, has_cold_tier) = (self.cluster().meta(), self.services.cold.is_some());
+        let is_v2 = meta.cluster_version >= ClusterVersion::V2;
         let is_needed = match kind {
             PassKind::Scrub | PassKind::CompareReplicas => true,
             PassKind::IndexMessages => self.services.search.is_some(),
             PassKind::ListSegments | PassKind::ScrubSegments | PassKind::CollectSegments => {
                 has_cold_tier
             }
-            // A standby replays the compactions of its source.
-            PassKind::CompactSegments => {
-                has_cold_tier
-                    && meta.runs_background_work()
-                    && meta.cluster_version >= ClusterVersion::V2
+            // A standby replays this work of its source.
+            PassKind::CompactSegments => has_cold_tier && is_v2 && meta.runs_background_work(),
+            PassKind::IndexFootprints | PassKind::PruneFootprints | PassKind::FinishErasures => {
+                is_v2 && meta.runs_background_work()
             }
+            PassKind::RewriteFiles => is_v2,
             PassKind::BaseBackup => self.archive.store().is_some() && !meta.is_read_only(),
         };
         let leads = || (self.replicas().get(META_SHARD)).is_some_and(|meta| meta.is_leader());
@@ -94,6 +101,8 @@ impl Node {
         loop {
             grid::sleep(PUBLISH_INTERVAL).await;
             self.follow_search_index();
+            let erasure_age_s = self.oldest_erasure_age().as_secs();
+            self.pass_metrics.oldest_erasure.set(erasure_age_s as i64);
             for (kind, _) in KINDS {
                 let (metrics, label) = (&self.pass_metrics, || [kind.name().to_owned()]);
                 if !self.has_pass(kind) {

@@ -19,8 +19,9 @@ use std::time::Duration;
 
 use carillon_clock as clock;
 use carillon_clock::grid;
-use carillon_cold::worker::UnreferencedSince;
+use carillon_cold::worker::Unreferenced;
 use carillon_control::map::StoreKind;
+use carillon_core::TimestampMs;
 use carillon_core::ids::ShardId;
 use carillon_metrics::{Family, Gauge, Registry, metrics};
 use carillon_process::damage::Damage;
@@ -73,8 +74,10 @@ pub(super) struct ProblemState {
     pub replaced_bytes: Mutex<Option<u64>>,
     /// The checksums of the shards whose replicas differ.
     pub checksums: Mutex<BTreeMap<ShardId, Vec<ReplicaChecksum>>>,
-    /// Since when segments of the cold tier have been unreferenced.
-    pub unreferenced_segments: UnreferencedSince,
+    /// The segments of the cold tier that wait for their deletion.
+    pub unreferenced_segments: Arc<Mutex<Unreferenced>>,
+    /// When the oldest erasure was requested that is not finished.
+    pub oldest_erasure_at: Mutex<Option<TimestampMs>>,
     /// The fetching of the backup that the cluster starts from.
     pub restore: FailureStreak,
     /// The uploads to the ledger: the erasures and bans that a restore must apply again.
@@ -218,6 +221,7 @@ impl Node {
         let mut problems: Vec<Problem> = of_node.flatten().collect();
         problems.extend(self.reindexing());
         problems.extend(self.overdue_passes());
+        problems.extend(self.overdue_erasure());
         problems.extend(self.ledger_problems());
         problems.extend(self.push_problems());
         problems.extend(self.mismatches());

@@ -35,10 +35,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval at which a node checks whether a read has met a bad block.
 const BAD_BLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Where the scrub of the state continues. The log comes first and has no stored position, because
-/// its size is limited.
+/// Where the scrub continues. The log comes first. It needs no position, because a node checks all of it
+/// when it starts.
 #[derive(Default, Decode, Encode)]
 struct ScrubPosition {
+    has_begun: bool,
     /// `None` until the log is done.
     next_key: Option<Vec<u8>>,
 }
@@ -52,6 +53,8 @@ struct Scrub<'a> {
     node: &'a Node,
     /// The rest of the log, after the first step.
     log: Option<LogScrub>,
+    /// Whether a scrub has made a step since this node's start.
+    has_stepped: bool,
     /// Gets the damage that a step has found.
     found: mpsc::Sender<Damage>,
 }
@@ -80,6 +83,11 @@ impl Pass for Scrub<'_> {
 
 impl Scrub<'_> {
     async fn read(&mut self, position: &mut ScrubPosition, bytes_max: u64) -> anyhow::Result<Step> {
+        if position.has_begun && !self.has_stepped {
+            position.next_key.get_or_insert_default();
+        }
+        (position.has_begun, self.has_stepped) = (true, true);
+
         let Some(from) = position.next_key.clone() else {
             let log = self.node.log.clone();
             if let Some(rest) = self.log.take().or_else(|| log.start_scrub()) {
@@ -177,6 +185,7 @@ impl Node {
         let scrub = Scrub {
             node: self,
             log: None,
+            has_stepped: false,
             found,
         };
         tokio::select! {

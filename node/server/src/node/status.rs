@@ -330,6 +330,7 @@ impl Node {
             replicas,
             problems: self.own_problems(),
             damaged: self.damage().is_some(),
+            files_rewritten_through: self.files_rewritten_through(),
             skipped: Some(self.skipped.borrow().clone()),
             round_trips: self.round_trips(),
             last_backup: self.last_backup.lock().clone(),

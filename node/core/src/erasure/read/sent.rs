@@ -1,17 +1,19 @@
-//! Finds all messages, reactions and texts of some users. There is no index, so it reads each
+//! Finds all messages, reactions and texts of some users. Without the footprint index, it reads each
 //! timeline whose head says that one of them may have written there.
 //!
-//! The erasure of users calls this for each *slot*, the hash of a conversation's id, and removes
+//! The erasure of users then calls this for each *slot*, the hash of a conversation's id, and removes
 //! each find with a command. Erased entries are not found again, so the erasure ends. The *head* is
 //! a conversation's summary record. An entry that is not `countable` is a system message.
 
 use std::ops::ControlFlow;
 
-use super::traces::authors_of_texts;
+use super::outside_timelines::authors_of_texts;
+use crate::contacts::consent::RecordOwner;
 use crate::ids::{ConversationId, Seq, Slot, SlotRange, UserId};
 use crate::keys::ConversationKeys;
+use crate::moderation::reports::ReportId;
 use crate::read::{annotations, own_reactions};
-use crate::records::MessageRecord;
+use crate::records::{ConversationHead, MessageRecord};
 use crate::tiers::read::conversations;
 use crate::timeline::annotations::Revision;
 use crate::timeline::system_message::without_texts;
@@ -36,8 +38,14 @@ pub struct MessagesBySenderPage {
     /// The system messages with a text of a sender, and without a seq the conversations whose info
     /// or rating has one.
     pub texts: Vec<(UserId, (ConversationId, Option<Seq>))>,
+    /// Some or all owners of consent records that name a sender.
+    pub record_owners: Vec<(UserId, RecordOwner)>,
+    /// Some or all reports that have data of a sender.
+    pub reports: Vec<(UserId, ReportId)>,
     /// The number of entries that were read.
     pub entries: u64,
+    /// Their size, in bytes.
+    bytes: usize,
     /// The start of the next page; none at the end.
     pub next: Option<(ConversationId, Seq)>,
 }
@@ -59,9 +67,9 @@ pub fn messages_by_sender(
     let is_all = others.len() < CONVERSATIONS_MAX;
 
     let mut page = MessagesBySenderPage::default();
-    let (mut bytes, mut last) = (0, None);
+    let mut last = None;
     for conversation in resumed.cloned().into_iter().chain(others) {
-        let mut next = match from {
+        let next = match from {
             Some((resumed, seq)) if *resumed == conversation => *seq,
             _ => Seq(1),
         };
@@ -78,40 +86,11 @@ pub fn messages_by_sender(
 
         // The head has a filter of all writers and reactors. It errs only by including too many.
         senders.retain(|user| head.may_have_writer(user));
-        if !senders.is_empty() && next <= head.last_seq {
-            let range = keys.messages().between(next, head.last_seq);
-            let mut is_full = false;
-            range.scan(view, |entry| {
-                // An exhausted view has read enough from the cold tier. One entry ensures progress.
-                is_full = page.entries >= ENTRIES_MAX
-                    || bytes >= BYTES_MAX
-                    || page.reacted.len() >= REACTED_MAX
-                    || (page.entries > 0 && view.is_exhausted());
-                let seq = entry.id();
-                if is_full {
-                    next = seq;
-                    return ControlFlow::Break(());
-                }
-                page.entries += 1;
-                bytes += entry.value.len();
-                next = seq.next();
-
-                let sender = entry.record_without_contents().sender;
-                if senders.contains(&&sender) {
-                    page.add_entry(sender, (conversation.clone(), seq), &entry.record());
-                } else if head.revision > Revision(0) {
-                    // A *revision* numbers each change of a message, such as a reaction.
-                    // Without a revision, the conversation has no reaction.
-                    page.add_reactions(view, &conversation, seq, &senders);
-                }
-                ControlFlow::Continue(())
-            });
-            if is_full {
-                page.next = Some((conversation, next));
-                return page;
-            }
+        page.scan(view, &conversation, &head, (next, head.last_seq), &senders);
+        if page.next.is_some() {
+            return page;
         }
-        last = Some((conversation, next));
+        last = Some((conversation, next.max(head.last_seq.next())));
     }
 
     // If more conversations may follow, the next page resumes behind the last entry that was read.
@@ -130,6 +109,46 @@ fn possible_senders<'a>(conversation: &ConversationId, senders: &'a [UserId]) ->
 }
 
 impl MessagesBySenderPage {
+    /// Adds what `senders` have left in a range of entries. Sets `next` if the page is full before its end.
+    pub(super) fn scan(
+        &mut self,
+        view: &impl ReadView,
+        conversation: &ConversationId,
+        head: &ConversationHead,
+        (first, last): (Seq, Seq),
+        senders: &[&UserId],
+    ) {
+        let (first, last) = (first.max(Seq(1)), last.min(head.last_seq));
+        if senders.is_empty() || first > last {
+            return;
+        }
+        let entries = ConversationKeys::new(conversation).messages();
+        entries.between(first, last).scan(view, |entry| {
+            // An exhausted view has read enough from the cold tier. One entry ensures progress.
+            let is_full = self.entries >= ENTRIES_MAX
+                || self.bytes >= BYTES_MAX
+                || self.reacted.len() >= REACTED_MAX
+                || (self.entries > 0 && view.is_exhausted());
+            let seq = entry.id();
+            if is_full {
+                self.next = Some((conversation.clone(), seq));
+                return ControlFlow::Break(());
+            }
+            self.entries += 1;
+            self.bytes += entry.value.len();
+
+            let sender = entry.record_without_contents().sender;
+            if senders.contains(&&sender) {
+                self.add_entry(sender, (conversation.clone(), seq), &entry.record());
+            } else if head.revision > Revision(0) {
+                // A *revision* numbers each change of a message, such as a reaction.
+                // Without a revision, the conversation has no reaction.
+                self.add_reactions(view, conversation, seq, senders);
+            }
+            ControlFlow::Continue(())
+        });
+    }
+
     /// Adds an entry of a sender, unless it has nothing left to erase.
     fn add_entry(
         &mut self,

@@ -1,9 +1,9 @@
 //! What moderators read: pages of any timeline, and what a user has written since some time.
 //!
-//! No index by sender exists. A user can have written only in conversations of which they have a
-//! row, in their own posts and those that they have followed, in rooms and broadcasts, in threads
-//! and public posts that name them as a writer, in groups that have their join request, and in
-//! conversations with undelivered entries.
+//! The footprint index has no times, and lacks older data after an upgrade, so it is not used here. A
+//! user can have written only in conversations of which they have a row, in their own posts and those
+//! that they have followed, in rooms and broadcasts, in threads and public posts that name them as a
+//! writer, in groups that have their join request, and in conversations with undelivered entries.
 //!
 //! Read the rows last: a conversation whose entries were delivered meanwhile has its row by then.
 //!

@@ -61,8 +61,8 @@ pub fn report_ids(
     oldest
 }
 
-/// At most `limit` reports of a slot that have something that `user` has written. There is no index,
-/// so it reads all reports of the slot.
+/// At most `limit` reports of a slot that have something that `user` has written. It reads all
+/// reports of the slot.
 /// The erasure of the user clears each find, and asks again until none remains.
 pub fn reports_with(
     view: &impl ReadView,
@@ -70,30 +70,29 @@ pub fn reports_with(
     user: &UserId,
     limit: usize,
 ) -> Vec<ReportId> {
-    let (keys, mut found) = (SlotKeys(slot), Vec::new());
+    let mut found = Vec::new();
     for state in STATES {
-        let mut reports = Vec::new();
-        keys.reports(state).all().for_each(view, |entry| {
-            let report = entry.record();
-            let is_subject = report.subject.user() == Some(user);
-            // `profile` is a copy of the profile of the reported user.
-            let has_profile = report.profile.is_some() && is_subject;
-            let has_copies = has_profile || report.senders.contains(user);
-            reports.push((entry.id(), is_subject, has_copies));
-        });
-        for (number, is_subject, has_copies) in reports {
-            if found.len() == limit {
-                return found;
-            }
-            // The statement of a filter quotes the reported user. Only a filter's has no reporter.
-            let is_quoted = is_subject && {
-                let stated = statements(view, ReportId { number, slot });
-                stated.iter().any(|(_, stored)| stored.reporter.is_none())
-            };
-            if has_copies || is_quoted || keys.reporters(number).get(view, user).is_some() {
-                found.push(ReportId { number, slot });
-            }
-        }
+        let reports = SlotKeys(slot).reports(state).all();
+        found.extend(reports.select(view, limit - found.len(), |entry| {
+            let number = entry.id();
+            Some(ReportId { number, slot })
+                .filter(|id| has_data_of(view, *id, &entry.record(), user))
+        }));
     }
     found
+}
+
+/// Whether a report has something that `user` has written.
+pub(crate) fn has_data_of(
+    view: &impl ReadView,
+    id: ReportId,
+    report: &ReportRecord,
+    user: &UserId,
+) -> bool {
+    // The statement of a filter quotes the reported user. Only a filter's has no reporter.
+    let is_quoted = || (statements(view, id).iter()).any(|(_, stored)| stored.reporter.is_none());
+    // `profile` is a copy of the profile of the reported user.
+    let is_shown = report.subject.user() == Some(user) && (report.profile.is_some() || is_quoted());
+    let reporters = SlotKeys(id.slot).reporters(id.number);
+    is_shown || report.senders.contains(user) || reporters.get(view, user).is_some()
 }

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use super::trim_timers;
 use crate::apply::{Apply, ApplyContext};
 use crate::command::AdvanceOutbox;
+use crate::erasure::read::record_footprints::has_footprint;
 use crate::error::CommandError;
 use crate::feeds::imported_feed_id;
 use crate::files::apply::uses as file_uses;
@@ -96,6 +97,10 @@ pub(crate) fn append(
         }
     }
     cx.save(view, &keys.messages().key(seq), &message);
+    if cx.cluster_version() >= ClusterVersion::V2 && has_footprint(&message) {
+        // Most sends write a key that exists. That costs less than a read.
+        view.put(&keys.entry_footprint(&message.sender, seq), b"");
+    }
     match (countable, message.is_unlisted) {
         (true, _) => head.last_message = LastMessage { seq, at },
         (false, true) => classify(view, cx, keys, EntryClass::Unlisted, seq),

@@ -294,10 +294,9 @@ fn filters_and_orders_match_naive_scan() {
         present.remove(&(id.to_owned(), seq));
         edited.writer.commit(b"").expect("free disk space");
     }
-    edited
-        .writer
-        .commit_and_compact(b"")
-        .expect("free disk space");
+    let mut compaction = edited.writer.begin_compaction().expect("a readable index");
+    let compacted = (edited.writer).compact(&mut compaction, std::time::Duration::MAX);
+    assert!(compacted.expect("free disk space"));
     let messages: Vec<Document> = present.into_values().collect();
     let mut fresh = opened(directories[1].path());
     // Each index has segments with other values, and removed messages.

@@ -1,7 +1,7 @@
 //! `carillon admin erase-user`: erases users after a confirmation, and says what remains.
 //!
-//! The cluster does the work, and streams its progress. It scans all slots, the fixed parts into
-//! which its data is hashed, and scans again to verify. It also rewrites the segments of the cold
+//! The cluster does the work, and streams its progress. It reads the places in which the users have
+//! written, and reads them again to verify. It also rewrites the segments of the cold
 //! tier, which has old messages in an object store. Compaction removes the deleted bytes from the
 //! nodes' files. An interrupted erasure can be repeated.
 
@@ -58,7 +58,8 @@ pub async fn run(
         dry_run,
         skip_compaction,
     };
-    let doing = format!("cannot erase all data of {}", printable(&ids));
+    let verb = if dry_run { "count" } else { "erase" };
+    let doing = format!("cannot {verb} all data of {}", printable(&ids));
     let failed = |error| failure::interrupted(error, &doing);
     let mut progress = admin.start(request).await.map_err(failed)?;
     let bar = output::progress_bar(output, SLOTS.into(), "{bar:32} {percent}%  {msg}");
@@ -126,8 +127,8 @@ fn report_remains(skip_compaction: bool) -> anyhow::Result<()> {
     )?;
     if skip_compaction {
         output::line(
-            "the files of the nodes have the deleted bytes until you erase a user without \
-             --skip-compaction",
+            "the files of the nodes have the deleted bytes until store.erasure_deadline, or until \
+             you erase a user without --skip-compaction",
         )?;
     }
     output::line("if the cluster has a standby, run this command there too, to clear its files")?;

@@ -23,7 +23,7 @@ use crate::view::ReadView;
 const FOLLOWERS_READ_MAX: usize = 16 * ERASED_FOLLOWERS_MAX;
 
 /// Finds the owners of at most `limit` consent records in a slot, each with one of `users` whom the
-/// record names. There is no index, so it reads all such records of the slot.
+/// record names. It reads all such records of the slot.
 pub fn record_owners(
     view: &impl ReadView,
     slot: Slot,
@@ -84,9 +84,30 @@ pub fn record_owners(
     owners
 }
 
+/// Whether the consent records of an owner name a user. [`record_owners`] finds the same without an index.
+pub(super) fn names_user(view: &impl ReadView, owner: &RecordOwner, user: &UserId) -> bool {
+    match owner {
+        RecordOwner::User(owner) => {
+            let keys = UserKeys::new(owner);
+            keys.contacted().get(view, user).is_some() || keys.blockers().get(view, user).is_some()
+        }
+        RecordOwner::Group { group, outsider } => {
+            let (keys, is_own) = (ConversationKeys::new(group), outsider == user);
+            let invitation = keys.invitations().get(view, outsider);
+            let departure = keys.departures().get(view, outsider);
+            let follows = || follow_state(view, group, user) == FollowState::Following;
+            invitation.is_some_and(|of| is_own || of.names(user))
+                || departure
+                    .is_some_and(|of| is_own || of.inviters.iter().any(|by| by.user == *user))
+                || (is_own && keys.join_requests().get(view, user).is_some())
+                || (is_own && group.is_posts() && follows())
+        }
+    }
+}
+
 /// The first user of each batch of an author's followers and requests. One command removes
 /// [`ERASED_FOLLOWERS_MAX`] users from there on.
-fn follower_batches(view: &impl ReadView, author: &UserId) -> Vec<RecordOwner> {
+pub(super) fn follower_batches(view: &impl ReadView, author: &UserId) -> Vec<RecordOwner> {
     // An author's posts are a conversation, whose members are the author and the followers. A
     // request to follow is a request to join it.
     let posts = ConversationId::posts(author);
