@@ -99,6 +99,6 @@ test("without a quorum and the provider, an admin signs in and sees the cause", 
     .getByText(/As of \d+ s ago/)
     .nth(1)
     .waitFor();
-  await page.getByText("1 of 3").waitFor();
+  await page.getByText("1 of 3", { exact: true }).waitFor();
   await checkScreen(page, "old");
 });
