@@ -26,6 +26,7 @@ SHORT='binary(core_tests) | binary(plan) | binary(protocol) | binary(sessions)
 SIMULATIONS='binary_id(carillon-tests::cluster) & (
     test(=archive::chain::each_damaged_object_gives_a_real_history_or_an_error)
     | test(=year::storage_and_work_stay_bounded_for_120_days)
+    | test(=year::passes_finish_with_slow_reads_and_daily_restarts_for_70_days)
     | test(=store_crashes::data_survives_crashes_during_offload_backup_and_restore)
     | test(=faults::cluster_stays_available_during_each_fault))'
 LEFT_OUT='== not run: the unit tests, the tests of Raft, the log, the store and the meta group, the other scenarios,

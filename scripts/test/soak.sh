@@ -15,7 +15,11 @@ RANDOM_TESTS='binary(search) | binary(agreement) | binary(chunks)
 COVERAGE_SEEDS=400
 # The first core ages a cluster with its first seed, and then with one in this many.
 YEAR_EVERY=100
-year_test=${2:-year::storage_and_work_stay_bounded_for_400_days}
+# These take turns.
+year_tests=(
+    "${2:-year::storage_and_work_stay_bounded_for_400_days}"
+    "${2:-year::passes_finish_with_slow_reads_and_daily_restarts_for_420_days}"
+)
 minutes=${1:?usage: scripts/test/soak.sh MINUTES [TEST]}
 test=${2:-soak::cluster_survives_random_combinations_of_faults}
 executable=$(cargo test $CARILLON_TESTED --locked --no-run --test cluster 2>&1 |
@@ -39,7 +43,7 @@ run_seeds() {
     local seed result name runs=0
     while [[ $SECONDS -lt $((minutes * 60)) && ! -e $logs/stop ]]; do
         seed=$SRANDOM result=passed name=$test
-        (($1 > 1 || runs++ % YEAR_EVERY)) || name=$year_test
+        (($1 > 1 || runs++ % YEAR_EVERY)) || name=${year_tests[runs / YEAR_EVERY % 2]}
         # In a session of their own, the nodes do not get Ctrl-C.
         CARILLON_TEST_SEED=$seed NEXTEST_TEST_GLOBAL_SLOT=$1 setsid --wait ./run-test.sh simulation "$executable" \
             --exact "$name" --include-ignored --nocapture >"$logs/$seed" 2>&1 || result=failed

@@ -15,6 +15,7 @@ use anyhow::{Context as _, Result, ensure};
 use carillon_backup_format::Checkpoint;
 use carillon_client::admin_proto as proto;
 use carillon_client::{AdminClient, Api, text};
+use carillon_tests::bucket::Bucket;
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, MergeEnd};
 use tempfile::TempDir;
@@ -24,6 +25,7 @@ use tokio::time::sleep;
 use super::backup::{
     USERS, address, check_unread_counts, create_groups, files_in, group, timeline, try_backup,
 };
+use super::erasure::deadline::wait_for_pass;
 use super::tiers::{self, OFFLOAD_LIMIT, admin, api, wait_offloaded};
 
 /// Time limit until a change is in the archive.
@@ -230,6 +232,47 @@ async fn point_in_time_recovery() -> Result<()> {
     check_unread_counts(&cluster).await?;
     tiers::check(&api(&cluster, "bo")?, &[]).await?;
     cluster.check_checksums(OFFLOAD_LIMIT).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_base_backup_keeps_the_files_that_it_has_copied() -> Result<()> {
+    const STORE: &str = "s3://chat/archive";
+    let bucket = Bucket::start_at("127.0.0.1:0", Duration::from_millis(300)).await?;
+    let mut cluster = Cluster::start(ClusterOptions {
+        env: bucket.environment(),
+        ..chain::one_node(ClusterOptions::default())
+    })
+    .await?;
+    create_groups(&cluster).await?;
+    let env = &mut cluster.options_of(1).env;
+    env.insert("CARILLON_NODE__LOG_ARCHIVE__STORE".into(), STORE.into());
+    cluster.kill_and_restart_all().await?;
+
+    let chunks = || {
+        let names = bucket.objects("archive/").into_keys();
+        Vec::from_iter(names.filter(|name| name.contains("/state/")))
+    };
+    let has_copied = |pass: &proto::Pass| pass.started_at_ms > 0 && !chunks().is_empty();
+    let begun = wait_for_pass(&cluster, proto::PassKind::BaseBackup, has_copied).await?;
+    cluster.kill_all().await?;
+    let copied = chunks();
+    let has_manifest =
+        (bucket.objects("archive/").keys()).any(|name| name.ends_with("manifest.json"));
+    ensure!(!has_manifest, "the backup was not interrupted");
+
+    cluster.spawn_all()?;
+    let is_finished = |pass: &proto::Pass| pass.finished_at_ms > begun.started_at_ms;
+    wait_for_pass(&cluster, proto::PassKind::BaseBackup, is_finished).await?;
+    // A new backup would have its own directory, with the same chunks again.
+    let directory = |name: &String| name.split("/state/").next().map(str::to_owned);
+    let all = chunks();
+    let directories = BTreeSet::from_iter(all.iter().chain(&copied).map(directory));
+    ensure!(directories.len() == 1, "{directories:?}");
+    ensure!(
+        copied.iter().all(|name| all.contains(name)),
+        "{copied:?} are not in {all:?}"
+    );
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 //! later backups, and nothing of other users. The erasure can be repeated if the node that runs it
 //! crashes.
 
-mod deadline;
+pub(super) mod deadline;
 pub(super) mod markers;
 
 use std::path::Path;
@@ -59,12 +59,11 @@ async fn notes(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Whether a segment or a state file of a backup contains a text.
-fn has(file: &Path, said: &str) -> Result<bool> {
-    let bytes = std::fs::read(file)?;
+/// Whether a segment or a state file of a backup, with these bytes, contains a text.
+pub(super) fn has(file: &Path, bytes: &[u8], said: &str) -> Result<bool> {
     let (mut found, said) = (false, said.as_bytes());
     let mut look = |value: &[u8]| found |= value.windows(said.len()).any(|part| part == said);
-    if let Ok(index) = carillon_cold_format::check(&bytes) {
+    if let Ok(index) = carillon_cold_format::check(bytes) {
         for place in index.blocks() {
             let at = place.at as usize;
             let block = Block::read(&bytes[at..at + place.size.bytes as usize], &place.size)?;
@@ -74,16 +73,18 @@ fn has(file: &Path, said: &str) -> Result<bool> {
     }
     let name = file.file_name().and_then(|name| name.to_str());
     if let Some(name) = name.and_then(ChunkName::parse) {
-        look(Content::read(&name, &bytes)?.as_ref());
+        look(Content::read(&name, bytes)?.as_ref());
     }
     Ok(found)
 }
 
 pub(super) fn is_in(store: &Path, said: &str) -> Result<bool> {
     for file in files_in(store)? {
-        // The file may just have been deleted.
-        if has(&file, said).or_else(|error| if file.exists() { Err(error) } else { Ok(false) })? {
-            return Ok(true);
+        match std::fs::read(&file) {
+            Ok(bytes) if has(&file, &bytes, said)? => return Ok(true),
+            // The file may just have been deleted.
+            Err(error) if file.exists() => return Err(error.into()),
+            _ => {}
         }
     }
     Ok(false)

@@ -3,6 +3,7 @@
 //!
 //! Each day the users make about the same calls. Then all wall clocks jump by 24 hours. No user calls
 //! in the night that follows, so its work is background work. A backup ends the night.
+//! In [`restarts`], the same users live with slow disks and a restart each night.
 
 /// Makes a call whose request is given as JSON.
 macro_rules! call {
@@ -15,6 +16,7 @@ macro_rules! call {
 mod bounds;
 mod ledger;
 mod monthly;
+mod restarts;
 mod stored;
 mod users;
 mod work;
@@ -40,7 +42,7 @@ const DAY_MS: i64 = 24 * 3_600_000;
 const MONTH_DAYS: u64 = 30;
 /// The time from the last call of a day until its deliveries and notifications are done.
 const EVENING: Duration = Duration::from_millis(300);
-/// The time for the timers of a day, and for a pass of the offloader.
+/// The time for the timers of a day, and for a cycle of the offloader.
 const NIGHT: Duration = Duration::from_millis(1_500);
 const BACKUPS_KEPT: usize = 3;
 
@@ -56,6 +58,8 @@ struct Scale {
     busy_messages: u64,
     /// This many days at the end of each month have a backup.
     backup_days: u64,
+    /// Reads are slow, and a node restarts each night.
+    has_restarts: bool,
 }
 
 /// A cluster with its stores and users, and what the test has found so far.
@@ -95,7 +99,9 @@ fn options(bucket: &Bucket, directory: &TempDir) -> ClusterOptions {
 
 impl Year {
     async fn start(scale: Scale) -> Result<Self> {
-        let (bucket, directory) = (Bucket::start().await?, tempfile::tempdir()?);
+        let delay = restarts::STORE_DELAY * u32::from(scale.has_restarts);
+        let bucket = Bucket::start_at("127.0.0.1:0", delay).await?;
+        let directory = tempfile::tempdir()?;
         std::fs::create_dir(directory.path().join("media"))?;
         let providers = FakeProviders::start().await?;
         let mut options = ClusterOptions {
@@ -105,6 +111,12 @@ impl Year {
             ..options(&bucket, &directory)
         };
         options.extra_config += &providers.config("delay = \"100ms\"");
+        if scale.has_restarts {
+            let name = "CARILLON_NODE__STORE__BLOCK_CACHE_BYTES".to_owned();
+            options
+                .env
+                .insert(name, restarts::BLOCK_CACHE_BYTES.to_string());
+        }
         for id in 1..=options.nodes {
             let warm = directory.path().join(format!("warm/{id}"));
             std::fs::create_dir_all(&warm)?;
@@ -239,7 +251,11 @@ async fn age(scale: Scale) -> Result<()> {
         return Ok(());
     }
     let mut year = Year::start(scale).await?;
-    let outcome = year.run().await;
+    let outcome = if scale.has_restarts {
+        year.run_with_restarts().await
+    } else {
+        year.run().await
+    };
     if outcome.is_err() {
         year.cluster.print_logs();
     }
@@ -263,6 +279,7 @@ async fn storage_and_work_stay_bounded_for_120_days() -> Result<()> {
         residents: 32,
         busy_messages: 6,
         backup_days: 4,
+        has_restarts: false,
     })
     .await
 }
@@ -276,6 +293,29 @@ async fn storage_and_work_stay_bounded_for_400_days() -> Result<()> {
         residents: 80,
         busy_messages: 12,
         backup_days: u64::MAX,
+        has_restarts: false,
     })
     .await
+}
+
+fn with_restarts(days: u64) -> Scale {
+    Scale {
+        days,
+        replicas: 3,
+        residents: 16,
+        busy_messages: 16,
+        backup_days: 0,
+        has_restarts: true,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn passes_finish_with_slow_reads_and_daily_restarts_for_70_days() -> Result<()> {
+    age(with_restarts(restarts::PERIOD_DAYS)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes; `make soak` runs it"]
+async fn passes_finish_with_slow_reads_and_daily_restarts_for_420_days() -> Result<()> {
+    age(with_restarts(6 * restarts::PERIOD_DAYS)).await
 }

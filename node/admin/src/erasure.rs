@@ -1,7 +1,7 @@
 //! Erases users: their messages, uploads, profiles, settings and scheduled messages, and the
 //! consent records that name them.
 //!
-//! Each *pass* visits the [`places`] in which the users may have written. Passes repeat until one finds
+//! Each *round* visits the [`places`] in which the users may have written. Rounds repeat until one finds
 //! no message of theirs. The data is then *hidden*: no answer has it, but files keep its bytes. For the
 //! [`jobs`] of the application backend that is all, and background work rewrites the files later.
 //!
@@ -58,8 +58,8 @@ const REPLAY_TIMEOUT: Duration = Duration::from_secs(120);
 const REWRITE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of attempts to reach a node, one after each [`REWRITE_CHECK_INTERVAL`].
 const NODE_ATTEMPTS_MAX: u32 = 10;
-/// Maximum number of passes. Nodes reject new messages of the users, so more passes mean an error.
-const PASSES_MAX: u32 = 8;
+/// Maximum number of rounds. Nodes reject new messages of the users, so more rounds mean an error.
+const ROUNDS_MAX: u32 = 8;
 /// Maximum number of answers queued for a slow client. Further progress reports are dropped.
 const ANSWERS_AHEAD: usize = 16;
 
@@ -69,7 +69,7 @@ pub(super) struct Erasure {
     cluster: Arc<Cluster>,
     calls: Arc<PeerCalls>,
     users: Vec<UserId>,
-    /// The passes only count the data, and erase nothing.
+    /// The rounds only count the data, and erase nothing.
     is_dry: bool,
     /// The nodes only clean their search index. Their other files keep the deleted bytes.
     skips_compaction: bool,
@@ -122,7 +122,7 @@ impl AdminService {
         Failure::check_list("user_ids", ids.len(), "erased_users_max", ERASED_USERS_MAX)?;
         let users: Result<_, _> = ids.into_iter().map(UserId::parse).collect();
         let erasure = Erasure {
-            // A standby accepts no writes. Its pass only proves that nothing is left.
+            // A standby accepts no writes. Its round only proves that nothing is left.
             is_dry: request.dry_run || is_standby,
             skips_compaction: request.skip_compaction,
             ..self.erasure(users.map_err(Failure::from)?)
@@ -144,11 +144,11 @@ impl AdminService {
 }
 
 impl Erasure {
-    /// Hides the data, and then rewrites the files. A dry run makes one pass.
+    /// Hides the data, and then rewrites the files. A dry run makes one round.
     async fn run(&self, progress: &Progress) -> Result<EraseUserResponse, Failure> {
         let mut all = EraseUserResponse::default();
         if self.is_dry {
-            self.run_pass(&mut all, progress).await?;
+            self.run_round(&mut all, progress).await?;
             all.files += self.count_uploads().await?;
         } else {
             all = self.hide(progress).await?;
@@ -157,7 +157,7 @@ impl Erasure {
         Ok(EraseUserResponse { done: true, ..all })
     }
 
-    /// Erases the users' own records, and runs passes until one finds no new message.
+    /// Erases the users' own records, and runs rounds until one finds no new message.
     async fn hide(&self, progress: &Progress) -> Result<EraseUserResponse, Failure> {
         let mut all = EraseUserResponse::default();
         let mut quiet_from = Instant::now();
@@ -166,13 +166,13 @@ impl Erasure {
             quiet_from = Instant::now() + ACCOUNT_CACHE_TTL;
         }
 
-        // The first pass may overtake deliveries and reports that were still in flight. So only
+        // The first round may overtake deliveries and reports that were still in flight. So only
         // a later one is quiet: if it finds no message, none is left.
-        self.run_pass(&mut all, progress).await?;
+        self.run_round(&mut all, progress).await?;
         sleep_until(quiet_from).await;
-        while all.pass_number < PASSES_MAX {
+        while all.pass_number < ROUNDS_MAX {
             let before = all.messages;
-            self.run_pass(&mut all, progress).await?;
+            self.run_round(&mut all, progress).await?;
             if all.messages == before {
                 // A node that was unreachable may have changed the users' own records.
                 self.erase_accounts().await?;
@@ -209,7 +209,7 @@ impl Erasure {
         Ok(files)
     }
 
-    /// Erases what is left after the last pass: uploads, and old bytes in the cold tier and on the disks.
+    /// Erases what is left after the last round: uploads, and old bytes in the cold tier and on the disks.
     async fn erase_remains(
         &self,
         all: &mut EraseUserResponse,
@@ -230,10 +230,10 @@ impl Erasure {
     }
 
     /// Erases what the users have in conversations, and deletes their files, in a restored cluster that
-    /// does not serve yet. Nothing else writes there, so one pass is enough.
+    /// does not serve yet. Nothing else writes there, so one round is enough.
     pub(super) async fn hide_restored_data(&self) -> Result<(), Failure> {
         let mut all = EraseUserResponse::default();
-        self.run_pass(&mut all, &Progress::default()).await?;
+        self.run_round(&mut all, &Progress::default()).await?;
 
         // Timers delete the objects later, if no other cluster needs them.
         for user in &self.users {
@@ -313,7 +313,7 @@ impl Erasure {
         if all.messages > 0 || all.files > 0 {
             return Err(not_erased());
         }
-        // The dry pass has set `done`, but the following progress reports must not have it.
+        // The dry round has set `done`, but the following progress reports must not have it.
         all.done = false;
         self.erase_from_disks(&mut all, progress).await?;
         Ok(EraseUserResponse { done: true, ..all })

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use carillon_clock::{grid, now};
+use carillon_clock::grid;
 use carillon_control::map::{ClusterVersion, META_SHARD, MetaState};
 use carillon_core::command::FinishLedgerEntry;
 use carillon_core::jobs::{Job, Priority};
@@ -33,9 +33,6 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(20);
 const SHARD_ENTRIES_MAX: usize = 1_024;
 /// Maximum number of jobs that are ended at the same time.
 const COMMANDS_CONCURRENT_MAX: usize = 64;
-/// Jobs are ordered by time, and a wrong clock may have dated an entry in the future. So all
-/// entries up to this far ahead count as due.
-const AHEAD_MS_MAX: i64 = 100 * 365 * 24 * 60 * 60 * 1_000;
 
 /// Uploads entries until the node stops, and records in `uploads` whether that works.
 pub async fn run_ledger_uploader(context: &NodeContext, uploads: &FailureStreak) {
@@ -113,8 +110,8 @@ impl Uploader<'_> {
             if may_have_jobs {
                 let claim = move || {
                     let (jobs, reader) = (replica.jobs(), replica.reader());
-                    let (slots, due) = (|| reader.slots(), now().later(AHEAD_MS_MAX));
-                    jobs.claim(reader, slots, Priority::Ledger, due, SHARD_ENTRIES_MAX)
+                    let slots = || reader.slots();
+                    jobs.claim_any(reader, slots, Priority::Ledger, SHARD_ENTRIES_MAX)
                 };
                 claims.extend(read_state(claim).await?);
             }

@@ -206,6 +206,9 @@ pub async fn make(
         // store one range of slots in full, and this tells the next backup which range is due.
         turn: previous.map_or(0, |previous| previous.turn_at(at.0)),
         erased_ms,
+        // Before the snapshots, and after them: a recovery in between may have lost a part.
+        has_footprint_index: meta.has_footprint_index()
+            && context.cluster.meta().rewound_at == meta.rewound_at,
         number,
         checkpoint,
         ledger,

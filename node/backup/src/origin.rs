@@ -87,11 +87,9 @@ mod tests {
             restored_from: Some(RestoredFrom {
                 store: "s3://x".to_owned(),
                 backup: "a/1".to_owned(),
-                is_standby: false,
                 configured_backup: named.map(str::to_owned),
                 target_time: target_ms.map(TimestampMs),
-                replaces: None,
-                ledger: None,
+                ..RestoredFrom::default()
             }),
             ..empty.clone()
         };

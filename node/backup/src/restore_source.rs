@@ -94,6 +94,7 @@ pub async fn resolve_backup(
         target_time: target_ms(config)?.map(TimestampMs),
         replaces,
         ledger: Some(Box::new(ledger)),
+        has_footprint_index: manifest.has_footprint_index,
     })
 }
 

@@ -65,6 +65,12 @@ pub fn fit_default_caches(store: &mut StoreConfig, memory_bytes: u64) {
     let shard_bytes = SHARD_CACHE_BYTES + growth(memory_bytes, SHARD_CACHE_GROWTH_PARTS);
     store.block_cache_bytes.get_or_insert(block_bytes);
     store.shard_cache_bytes.get_or_insert(shard_bytes);
+    tracing::info!(
+        memory_bytes,
+        store.block_cache_bytes,
+        store.shard_cache_bytes,
+        "sized the caches for the memory"
+    );
 }
 
 /// Sets the limits of connections and streams that are not configured to what fits into this much

@@ -115,6 +115,25 @@ impl ShardJobs {
         state.schedule.next_at(priority)
     }
 
+    /// Like [`Self::claim`], for jobs that are due as soon as they exist. A wrong clock may have dated
+    /// them in the future.
+    pub fn claim_any(
+        self: &Arc<Self>,
+        view: &impl ReadView,
+        slots: impl Fn() -> SlotRange,
+        priority: Priority,
+        limit: usize,
+    ) -> Vec<Claim> {
+        const CENTURY_MS: i64 = 100 * 365 * 24 * 60 * 60 * 1_000;
+        self.claim(
+            view,
+            slots,
+            priority,
+            carillon_clock::now().later(CENTURY_MS),
+            limit,
+        )
+    }
+
     /// Claims at most `limit` jobs that were due at `now`. Reads the store, so it may block. `slots`
     /// returns the shard's present slots, which a split or a merge may change meanwhile.
     pub fn claim(

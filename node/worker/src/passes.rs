@@ -17,12 +17,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use carillon_clock as clock;
+use carillon_clock::{self as clock, grid};
 use carillon_codec::Record;
 use carillon_control::map::{MetaState, PassKind, PassProgress};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 /// A step reads less after one that took longer, and more after one that took half of this.
 const STEP_TIME: Duration = Duration::from_secs(1);
@@ -36,6 +36,8 @@ const PAUSE_PER_STEP_TIME: u32 = 3;
 const SOON: f64 = 0.1;
 /// Maximum delay of a retry, and of a check whether this node may run a due pass.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+/// Interval at which a pause checks whether the cluster time has jumped beyond its end.
+const JUMP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One kind of pass.
 pub trait Pass: Send {
@@ -89,6 +91,8 @@ pub enum Step {
     Waiting {
         /// How much of the pass is done.
         percent: u8,
+        /// That work, for operators. It follows the words "waits for".
+        waits_for: &'static str,
     },
     /// The pass is complete.
     Finished,
@@ -102,13 +106,15 @@ impl Step {
     }
 }
 
-/// The progress of a kind of pass, and why its last step on this node has failed.
+/// The progress of a kind of pass, and the result of its last step on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PassStatus {
     /// The later one of this node's copy and that of the meta group.
     pub progress: PassProgress,
     /// `None` after a step that succeeded.
     pub error: Option<String>,
+    /// `None` unless the step was [`Step::Waiting`].
+    pub waits_for: Option<&'static str>,
 }
 
 /// The progress of all passes, as this node knows it.
@@ -153,7 +159,7 @@ impl Passes {
             Some(progress) if is_unused || progress.changed_at > own.progress.changed_at => {
                 PassStatus {
                     progress,
-                    error: None,
+                    ..PassStatus::default()
                 }
             }
             _ => own,
@@ -192,7 +198,7 @@ impl Passes {
             } else {
                 self.begin(&mut pass).await
             };
-            sleep(pause.unwrap_or(retry_delay)).await;
+            pause_for(pause.unwrap_or(retry_delay)).await;
         }
     }
 
@@ -213,7 +219,10 @@ impl Passes {
     /// Begins a pass, unless it is on demand and has reached its goal. Returns the pause before the next
     /// step or check; `None` if this one has failed.
     async fn begin<P: Pass>(&self, pass: &mut P) -> Option<Duration> {
-        let goal = pass.goal().await.ok()?;
+        let goal = pass.goal().await;
+        let error = goal.as_ref().err().map(|error| format!("{error:#}"));
+        self.update(P::KIND, |status| status.error = error);
+        let goal = goal.ok()?;
         if P::IS_ON_DEMAND && goal <= self.status(P::KIND).progress.reached {
             return Some(pass.interval());
         }
@@ -246,7 +255,7 @@ impl Passes {
             let progress = &mut status.progress;
             let next_due_at = (!P::IS_ON_DEMAND).then(|| clock::after(pass.interval()));
             let percent = match result {
-                Ok(Step::Advanced { percent, .. } | Step::Waiting { percent }) => percent,
+                Ok(Step::Advanced { percent, .. } | Step::Waiting { percent, .. }) => percent,
                 _ => before.percent,
             };
             match result {
@@ -256,6 +265,10 @@ impl Passes {
                 _ => progress.advance(reached.into(), percent, now),
             }
             status.error = error;
+            status.waits_for = match result {
+                Ok(Step::Waiting { waits_for, .. }) => Some(waits_for),
+                _ => None,
+            };
         });
         match result.ok()? {
             Step::Advanced { bytes, .. } => Some(pace.pause_after(bytes, took)),
@@ -263,6 +276,18 @@ impl Passes {
             Step::Finished => Some(Duration::ZERO),
         }
     }
+}
+
+/// Sleeps until this time has passed on the monotonic clock or in the cluster time. The first stands still
+/// while a machine is suspended, and the second may go back.
+async fn pause_for(duration: Duration) {
+    let ends_at = clock::after(duration);
+    let ended = async {
+        while clock::now() < ends_at {
+            grid::sleep(JUMP_CHECK_INTERVAL).await;
+        }
+    };
+    _ = timeout(duration, ended).await;
 }
 
 /// Decides how much a step reads, and how long a pass pauses after it.

@@ -130,6 +130,13 @@ async fn daily_backup_uploads_less_than_a_tenth_and_restores_alone() -> Result<(
         ensure!(timeline(&api(&restored, &reader)?, &id).await? == original);
     }
 
+    // The backup has the footprint index, so an erasure does not scan all groups.
+    let found = crate::erasure::erase(&crate::tiers::admin(&restored)?, &user(0), true).await?;
+    ensure!(
+        found.messages > 0 && found.entries < (GROUPS * OLD_MESSAGES / 10) as u64,
+        "{found:?}"
+    );
+
     // No file of before an erasure may stay below a delta.
     crate::erasure::erase(&admin, &user(0), false).await?;
     try_backup(&admin, &address(&store), "erased").await?;

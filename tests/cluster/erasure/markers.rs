@@ -429,7 +429,7 @@ pub fn marked_files(directory: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn is_table(file: &Path) -> bool {
+pub fn is_table(file: &Path) -> bool {
     file.extension().is_some_and(|suffix| suffix == "sst")
 }
 

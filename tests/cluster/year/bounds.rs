@@ -60,7 +60,7 @@ fn key_bounds(live: &Ledger) -> Vec<(u8, &'static str, u64)> {
     let (users, guests) = (live.users.len() as u64, live.count(Item::Guest));
     let inbox_pages = 2 * users + deliveries / 32;
     // An erasure changes the two messages and the contact request of a guest.
-    let erased = 3 * (live.today / MONTH_DAYS);
+    let erased = 3 * live.count(Item::ErasedGuest);
     let (changed, files) = (live.count(Item::ChangedMessage), live.count(Item::File));
     let (reports, audited) = (live.count(Item::Report), 5 * MONTH_DAYS);
     let is_thread = |id: &str| u64::from(id.starts_with("thread:"));
@@ -119,7 +119,7 @@ fn key_bounds(live: &Ledger) -> Vec<(u8, &'static str, u64)> {
         JOB => 2 * active + inbox_pages + ranges + 2 * files + reports + audited + thread_rows + threads + steps,
         // One for each shard at most.
         ROLE | FILTERS | LAST_ERASURE | FILE_REWRITE => 2,
-        ERASURE | HIDDEN_ERASURE => live.today / MONTH_DAYS,
+        ERASURE | HIDDEN_ERASURE => live.count(Item::ErasedGuest),
         FOOTPRINT => footprints,
         LAST_COMMANDS | EXPIRED_STEPS => u64::from(carillon_core::SLOTS),
         STEP => steps,

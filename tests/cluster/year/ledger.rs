@@ -20,6 +20,7 @@ pub enum Item {
     ChangedMessage,
     /// A user with a profile, a device, a push target, a draft, a contact and a followed author.
     Guest,
+    ErasedGuest,
     File,
     RejectedJoin,
     Report,
@@ -90,6 +91,16 @@ impl Ledger {
         let today = self.today;
         let days = &mut self.timeline(id).days;
         days.resize(days.len().max(seq as usize), today);
+    }
+
+    /// Records that a guest is erased. The next export checks that their texts are gone.
+    pub fn erased(&mut self, guest: &str) {
+        self.add(Item::ErasedGuest, FOREVER);
+        for timeline in self.timelines.values_mut() {
+            for (sender, said) in timeline.texts.values_mut() {
+                said.take_if(|_| sender == guest);
+            }
+        }
     }
 
     fn is_within(&self, day: u64, days: u64) -> bool {

@@ -117,19 +117,15 @@ impl Year {
         Ok(())
     }
 
-    /// Erases the oldest guest. The next export checks that their texts are gone.
+    /// Erases the oldest guest, as an operator.
     async fn erase_guest(&mut self) -> Result<()> {
         let guest = self.users.guests.remove(0);
         crate::erasure::erase(&self.admin, &guest, false).await?;
-        for timeline in self.users.ledger.timelines.values_mut() {
-            for (sender, said) in timeline.texts.values_mut() {
-                said.take_if(|_| *sender == guest);
-            }
-        }
+        self.users.ledger.erased(&guest);
         Ok(())
     }
 
-    async fn move_replica(&mut self) -> Result<()> {
+    pub(super) async fn move_replica(&mut self) -> Result<()> {
         let shards = self.cluster.wait_idle(STEP_LIMIT).await?;
         let index = self.users.rng.random_range(0..shards.len());
         let shard = &shards[index];

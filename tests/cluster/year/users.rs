@@ -18,6 +18,7 @@ use super::ledger::{
 };
 use super::{DAY_MS, MONTH_DAYS, Scale};
 use crate::archive::now_ms;
+use crate::erasure::markers::MARKER;
 
 /// The owner of all lasting groups.
 pub const ANN: &str = "ann";
@@ -44,6 +45,8 @@ pub struct Users {
     pub providers: FakeProviders,
     /// The guests who are not erased, oldest first.
     pub guests: Vec<String>,
+    /// Whether the texts of guests end with [`MARKER`].
+    pub marks_guests: bool,
     pub rng: StdRng,
     scale: Scale,
     api: Api,
@@ -67,6 +70,7 @@ impl Users {
             ledger: Ledger::default(),
             providers,
             guests: Vec::new(),
+            marks_guests: false,
             rng: StdRng::seed_from_u64(seed),
             scale,
             api: crate::tiers::api(cluster, ANN)?,
@@ -128,7 +132,10 @@ impl Users {
         for (sender, id) in sends {
             let (sender, id) = (sender.as_ref(), id.as_ref());
             let words: [u64; 5] = self.rng.random();
-            let said = words.map(|word| word.to_string()).join(" ");
+            let mut said = words.map(|word| word.to_string()).join(" ");
+            if self.marks_guests && sender.starts_with("guest-") {
+                said = format!("{said} {MARKER}");
+            }
             let api = self.api(sender)?;
             calls.push(async move {
                 let sent = api.send(id, text(said.clone())).await;

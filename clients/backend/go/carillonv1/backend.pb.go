@@ -2556,7 +2556,7 @@ type Erasure struct {
 	HiddenAtMs int64 `protobuf:"varint,4,opt,name=hidden_at_ms,json=hiddenAtMs,proto3" json:"hidden_at_ms,omitempty"`
 	// When the data had left all files; 0 until then.
 	FinishedAtMs int64 `protobuf:"varint,5,opt,name=finished_at_ms,json=finishedAtMs,proto3" json:"finished_at_ms,omitempty"`
-	// When it must be finished, by the operator's `store.erasure_deadline`.
+	// When it must be finished, by the operator's present `store.erasure_deadline`.
 	DeadlineMs    int64 `protobuf:"varint,6,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -12,6 +12,7 @@ type Row = Pass & { node_id?: number };
 
 /** compare-replicas */
 const nameOf = (pass: Pass) => words(pass.kind, "PASS_KIND_").replaceAll(" ", "-");
+const noteOf = (pass: Pass) => pass.error || (pass.waits_for && `waits for ${pass.waits_for}`);
 /** Orders the states, the worst first: overdue, failing, running, waiting. */
 const rankOf = (pass: Pass) => (pass.overdue ? 0 : pass.error ? 1 : pass.started_at_ms ? 2 : 3);
 
@@ -79,7 +80,7 @@ export function Passes({ nodes = [] }: { nodes?: NodeStatus[] }) {
           ),
           sort: pass => pass.finished_at_ms,
         },
-        rows.some(pass => pass.error) && { title: "Error", cell: pass => <Prose>{pass.error}</Prose> },
+        rows.some(noteOf) && { title: "Note", cell: pass => <Prose>{noteOf(pass)}</Prose> },
       ]}
     />
   );

@@ -34,8 +34,6 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(60 * 60);
 const ERASURES_CONCURRENT_MAX: usize = 8;
 /// Maximum number of failed erasures that wait for their retry. New ones then wait, too.
 const FAILED_MAX: usize = 10_000;
-/// A wrong clock may have dated a request in the future. So all up to this far ahead count as due.
-const AHEAD_MS_MAX: i64 = 100 * 365 * 24 * 60 * 60 * 1_000;
 
 /// When a job is repeated that has just failed.
 fn retry_at(claim: &Claim) -> Instant {
@@ -50,9 +48,9 @@ async fn claim(replica: Arc<dyn LocalReplica>, limit: usize) -> Vec<Claim> {
         return Vec::new();
     }
     let claim = move || {
-        let (first, last, due) = (ERASURE_SLOT, ERASURE_SLOT, now().later(AHEAD_MS_MAX));
+        let (first, last) = (ERASURE_SLOT, ERASURE_SLOT);
         let (jobs, slots) = (replica.jobs(), || SlotRange { first, last });
-        jobs.claim(replica.reader(), slots, Priority::Erasure, due, limit)
+        jobs.claim_any(replica.reader(), slots, Priority::Erasure, limit)
     };
     read_state(claim).await.unwrap_or_default()
 }

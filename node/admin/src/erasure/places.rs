@@ -1,6 +1,6 @@
 //! Finds what some users have left outside of their own records, and erases each find.
 //!
-//! The *footprint index* lists the places of each user. It is incomplete for a while after an upgrade, a restore
+//! The *footprint index* lists the places of each user. It is incomplete for a while after an upgrade, a promotion
 //! or a recovery with data loss. Each *slot*, one of the 4,096 hash values of ids, is then a place, and the
 //! users share its scan.
 //!
@@ -32,7 +32,7 @@ enum Place {
     Footprint(UserId, Footprint),
 }
 
-/// What a pass found in a place.
+/// What a round found in a place.
 #[derive(Default)]
 struct Finds {
     /// The scanned entries of all senders.
@@ -43,8 +43,8 @@ struct Finds {
 }
 
 impl Erasure {
-    /// Visits all places once. `all.messages` adds up over the passes; the other counts start again.
-    pub(super) async fn run_pass(
+    /// Visits all places once. `all.messages` adds up over the rounds; the other counts start again.
+    pub(super) async fn run_round(
         &self,
         all: &mut EraseUserResponse,
         progress: &Progress,

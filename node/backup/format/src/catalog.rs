@@ -79,6 +79,10 @@ pub struct Manifest {
     /// When the last erasure of users ended, in milliseconds since 1970; 0: never.
     #[serde(default)]
     pub erased_ms: i64,
+    /// Whether the state's footprint index is complete, so that a restored cluster can erase users without
+    /// a scan.
+    #[serde(default)]
+    pub has_footprint_index: bool,
     /// One more than the number of the previous backup in the store, so that a wrong clock does not
     /// change their order. 0 before cluster version 2.
     #[serde(default)]

@@ -36,6 +36,9 @@ const COLLECT_INTERVAL: Duration = Duration::from_secs(60 * 60);
 const COLLECTS_PER_ORPHAN_TTL: u32 = 4;
 /// Timeout for the answers of all shards.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time limit of a step that lists the store. A petabyte takes an hour or two, and each request for a
+/// page of the list has its own timeout.
+pub const LISTING_TIMEOUT: Duration = Duration::from_secs(12 * 60 * 60);
 
 /// The unreferenced segments, as far as this node knows. Another leader has its own times, which only
 /// delays a deletion.
@@ -58,6 +61,7 @@ pub struct SegmentCollector {
 
 impl Pass for SegmentCollector {
     const KIND: PassKind = PassKind::CollectSegments;
+    const STEP_TIMEOUT: Duration = LISTING_TIMEOUT;
     type Position = SegmentPosition;
 
     fn interval(&self) -> Duration {

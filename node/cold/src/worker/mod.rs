@@ -8,7 +8,9 @@ mod offloader;
 mod position;
 mod scrubber;
 
-pub use crate::worker::collector::{SegmentCollector, Unreferenced, referred_to, shards};
+pub use crate::worker::collector::{
+    LISTING_TIMEOUT, SegmentCollector, Unreferenced, referred_to, shards,
+};
 pub use crate::worker::compaction_pass::CompactSegments;
 pub use crate::worker::offloader::{Offloader, OffloaderContext};
 pub use crate::worker::position::SegmentPosition;

@@ -14,12 +14,14 @@ use std::time::Duration;
 
 use carillon_control::map::PassKind;
 use carillon_core::tiers::SegmentId;
+use carillon_objects::MetaWatch;
 use carillon_routing::router::Router;
 use carillon_worker::{Pass, Step};
+use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::ColdTier;
-use crate::worker::collector::{QUERY_TIMEOUT, referred_to};
+use crate::worker::collector::{LISTING_TIMEOUT, QUERY_TIMEOUT, referred_to};
 use crate::worker::position::SegmentPosition;
 
 /// Maximum interval between two listings of the store.
@@ -31,6 +33,9 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 const REVIEW_PAUSE_TIMES: u32 = 10;
 /// The longest of these pauses.
 const REVIEW_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// A step of the scrub reads one segment for each this many nodes of the cluster, and holds it in memory.
+const NODES_PER_SEGMENT: usize = 8;
+const SEGMENTS_TOGETHER_MAX: usize = 8;
 
 /// The segments that any shard refers to.
 async fn needed(router: &Router) -> anyhow::Result<BTreeSet<SegmentId>> {
@@ -89,6 +94,7 @@ pub struct ListSegments {
 
 impl Pass for ListSegments {
     const KIND: PassKind = PassKind::ListSegments;
+    const STEP_TIMEOUT: Duration = LISTING_TIMEOUT;
     type Position = SegmentPosition;
 
     fn interval(&self) -> Duration {
@@ -124,10 +130,12 @@ async fn find_missing_segments(cold: &ColdTier, router: &Router) -> anyhow::Resu
     Ok(())
 }
 
-/// The pass that reads each segment, and records the damaged ones. A step reads one segment.
+/// The pass that reads each segment, and records the damaged ones. It has the rate of all nodes together,
+/// because a larger cluster has more segments.
 pub struct ScrubSegments {
     cold: Arc<ColdTier>,
     router: Arc<Router>,
+    meta: MetaWatch,
     interval: Duration,
     /// The segments of the running pass, in order. Those that are uploaded meanwhile are verified then.
     segments: Vec<SegmentId>,
@@ -136,13 +144,32 @@ pub struct ScrubSegments {
 
 impl ScrubSegments {
     /// Creates the pass. `interval` is `store.scrub_interval`.
-    pub fn new(cold: Arc<ColdTier>, router: Arc<Router>, interval: Duration) -> Self {
+    pub fn new(
+        cold: Arc<ColdTier>,
+        router: Arc<Router>,
+        meta: MetaWatch,
+        interval: Duration,
+    ) -> Self {
         Self {
             cold,
             router,
+            meta,
             interval,
             segments: Vec::new(),
             left_at: SegmentPosition::default(),
+        }
+    }
+
+    /// Reads a segment, and returns its size in bytes.
+    async fn scrub(&self, segment: SegmentId) -> anyhow::Result<usize> {
+        // A missing segment is no loss here: it may have been deleted since the pass began.
+        // `ListSegments` reports the lost ones.
+        let read = self.cold.inspect(segment).await;
+        match read.map_err(|error| self.cold.record_loss(error)) {
+            Ok(bytes) => Ok(bytes.map_or(0, |bytes| bytes.len())),
+            Err(error) if error.is_loss() => Ok(0),
+            // An outage must not skip segments, so the step is repeated.
+            Err(error) => Err(error.into()),
         }
     }
 }
@@ -159,23 +186,25 @@ impl Pass for ScrubSegments {
         if position.needs_list(self.left_at) {
             self.segments = Vec::from_iter(needed(&self.router).await?);
         }
-        let done = position.done_of(&self.segments);
-        let Some(&segment) = self.segments.get(done) else {
+        let nodes = self.meta.borrow().map.nodes.len().max(1);
+        let together = nodes.div_ceil(NODES_PER_SEGMENT).min(SEGMENTS_TOGETHER_MAX);
+        let rest = &self.segments[position.done_of(&self.segments)..];
+        let Some(next) = rest.chunks(together).next() else {
             (self.segments, self.left_at) = Default::default();
             return Ok(Step::Finished);
         };
 
-        // A missing segment is no loss here: it may have been deleted since the pass began.
-        // `ListSegments` reports the lost ones.
-        let read = self.cold.inspect(segment).await;
-        let bytes = match read.map_err(|error| self.cold.record_loss(error)) {
-            Ok(bytes) => bytes.map_or(0, |bytes| bytes.len()),
-            Err(error) if error.is_loss() => 0,
-            // An outage must not skip segments, so the step is repeated.
-            Err(error) => return Err(error.into()),
-        };
-        position.after = Some(segment);
+        let sizes = try_join_all(next.iter().map(|segment| self.scrub(*segment))).await?;
+        position.after = next.last().copied();
         self.left_at = *position;
-        Ok(Step::advanced(done + 1, self.segments.len(), bytes as u64))
+        let (done, bytes) = (
+            position.done_of(&self.segments),
+            sizes.iter().sum::<usize>(),
+        );
+        Ok(Step::advanced(
+            done,
+            self.segments.len(),
+            bytes.div_ceil(nodes) as u64,
+        ))
     }
 }

@@ -321,8 +321,9 @@ fn initial_state(mut command: CreateCluster) -> Result<MetaState, MetaCommandErr
     // later, so it gets a field of its own.
     let source_ledger = origin.and_then(|from| from.ledger.take());
 
-    // An empty cluster of version 2 indexes all its data as it stores it.
-    let is_indexed = command.version >= ClusterVersion::V2 && command.restored_from.is_none();
+    // A cluster of version 2 indexes all its data as it stores it, apart from that of a backup.
+    let is_indexed = command.version >= ClusterVersion::V2
+        && (command.restored_from.as_ref()).is_none_or(|from| from.has_footprint_index);
     let indexed = PassProgress {
         reached: 1,
         ..PassProgress::default()

@@ -83,6 +83,7 @@ pub fn restored_from() -> RestoredFrom {
             restored_through: TimestampMs(407),
         })),
         ledger: None,
+        has_footprint_index: false,
     }
 }
 
@@ -138,6 +139,7 @@ fn add_ledger(forms: &mut Forms) {
     }));
     forms.add(&RestoredFrom {
         ledger,
+        has_footprint_index: true,
         ..restored_from()
     });
 }

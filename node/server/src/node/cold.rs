@@ -44,7 +44,7 @@ impl Node {
             router: router.clone(),
             scrub_interval,
         };
-        let scrub = ScrubSegments::new(cold.clone(), router.clone(), scrub_interval);
+        let scrub = ScrubSegments::new(cold.clone(), router.clone(), meta(), scrub_interval);
         let compact = CompactSegments::new(cold.clone(), router.clone(), meta());
         let unreferenced = self.problems.unreferenced_segments.clone();
         let collect = SegmentCollector::new(cold, router.clone(), meta(), unreferenced);

@@ -16,7 +16,7 @@ use anyhow::{Context as _, ensure};
 use carillon_api::recent_errors;
 use carillon_codec::{Decode, Encode, Record};
 use carillon_control::map::{META_SHARD, PassKind};
-use carillon_core::ids::{NodeId, SLOTS};
+use carillon_core::ids::{NodeId, SLOTS, ShardId};
 use carillon_process::task;
 use carillon_proto::internal::{EraseFromDiskRequest, EraseFromDiskResponse};
 use carillon_raft::Retention;
@@ -26,11 +26,14 @@ use carillon_worker::{Pass, Step};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::node::Node;
+use crate::node::local_replicas::LocalReplicaState;
 
 /// Time limit for each thing that the erasure waits for.
 const WAIT_LIMIT: Duration = Duration::from_secs(120);
 /// Interval between two checks of a condition that sends no notification.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Interval between two checks whether all replicas run. Each asks all nodes.
+const START_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Size of the state that one step rewrites, in bytes. A cancelled call ends after its step.
 const STEP_BYTES: u64 = 1 << 30;
 const DISK_FULL: &str = "the disk has no space for a compaction; enlarge it";
@@ -92,7 +95,8 @@ impl Pass for RewriteFiles<'_> {
         let running = self.0.passes.status(Self::KIND).progress.running;
         let (began_at, meta) = (running.map(|pass| pass.started_at), self.0.cluster().meta());
         if (meta.standby.as_ref()).is_some_and(|standby| standby.replayed_through < began_at) {
-            return Ok(Step::Waiting { percent: 0 });
+            let (percent, waits_for) = (0, "the replay of the primary cluster's log");
+            return Ok(Step::Waiting { percent, waits_for });
         }
         self.0.rewrite_next(position).await
     }
@@ -194,9 +198,40 @@ impl Node {
         is_left_out || self.damage().is_some() || self.problems.replaced_bytes.lock().is_some()
     }
 
-    /// Waits until each replica here has applied what any node has. Returns them with that log
-    /// index. The leaders have applied the deletions before this call, so that index includes them.
+    /// Waits until each replica on this disk runs, and has applied the deletions. Returns the replicas,
+    /// each with a log index that includes them.
     async fn catch_up_with_erasure(&self) -> anyhow::Result<Vec<(Arc<Replica>, u64)>> {
+        let deadline = Instant::now() + WAIT_LIMIT;
+        loop {
+            let running = self.replicas().all();
+            let caught_up = self.catch_up(&running).await?;
+
+            // After a start, replicas wait for the meta group. A replayed split also adds one.
+            let mut others = self.shards_on_disk().await?;
+            others.retain(|shard| running.iter().all(|replica| replica.shard() != *shard));
+            let Some(other) = others.first() else {
+                return Ok(caught_up);
+            };
+            ensure!(
+                Instant::now() < deadline,
+                "its replica of shard {} does not run",
+                other.0
+            );
+            sleep(START_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// The shards of which this node has a state or a log.
+    async fn shards_on_disk(&self) -> anyhow::Result<BTreeSet<ShardId>> {
+        let (store, mut recorded) = (self.store.clone(), self.local.all());
+        recorded.retain(|_, replica| replica.state != LocalReplicaState::Gone);
+        let stored = task::run_blocking(move || store.shards()).await??;
+        Ok(stored.into_keys().chain(recorded.into_keys()).collect())
+    }
+
+    /// Waits until these replicas have applied what any node has. Returns them with that log index. The
+    /// leaders have applied the deletions before this call, so that index includes them.
+    async fn catch_up(&self, running: &[Arc<Replica>]) -> anyhow::Result<Vec<(Arc<Replica>, u64)>> {
         let mut statuses = self.calls.statuses().await;
         statuses.insert(self.config.node(), Some(self.status()));
         let mut newest: BTreeMap<u32, u64> = BTreeMap::new();
@@ -215,7 +250,7 @@ impl Node {
         }
 
         let mut replicas = Vec::new();
-        for replica in self.replicas().all() {
+        for replica in running {
             let shard = replica.shard();
             let index = newest.get(&shard.0).copied().unwrap_or(0);
             let leader = self.cluster().leader(shard);
@@ -229,7 +264,7 @@ impl Node {
             if shard != META_SHARD && index > 0 {
                 let applied = timeout(WAIT_LIMIT, replica.group().applied(index)).await;
                 ensure!(applied.is_ok(), "its replica of shard {} lags", shard.0);
-                replicas.push((replica, index));
+                replicas.push((replica.clone(), index));
             }
         }
         Ok(replicas)

@@ -16,7 +16,7 @@ use anyhow::{bail, ensure};
 use carillon_admin::nodes_with_disks;
 use carillon_clock as clock;
 use carillon_codec::{Decode, Encode, Record};
-use carillon_cold::worker::{CompactSegments, SegmentPosition, referred_to};
+use carillon_cold::worker::{CompactSegments, LISTING_TIMEOUT, SegmentPosition, referred_to};
 use carillon_control::map::PassKind;
 use carillon_core::command::{ChangeErasure, ErasureChange};
 use carillon_core::ids::NodeId;
@@ -68,6 +68,7 @@ struct FinishErasures<'a> {
 impl Pass for FinishErasures<'_> {
     const KIND: PassKind = PassKind::FinishErasures;
     const IS_ON_DEMAND: bool = true;
+    const STEP_TIMEOUT: Duration = LISTING_TIMEOUT;
     type Position = Position;
 
     fn interval(&self) -> Duration {
@@ -91,44 +92,74 @@ impl Pass for FinishErasures<'_> {
         let through = MessageId(running.map_or(0, |pass| pass.goal));
         let erasures = self.node.unfinished_erasures().await?;
 
-        if position.rewritten_at.is_none()
-            && let Some(segments) = &mut self.segments
-            && let Step::Advanced { percent, bytes } =
-                segments.step(&mut position.segments, bytes_max).await?
-        {
-            let percent = (u16::from(percent) * u16::from(SEGMENTS_PERCENT) / 100) as u8;
-            return Ok(Step::Advanced { percent, bytes });
-        }
-        if position.segments.has_skipped {
-            // The nodes need not wait for the repair. But it may fill their caches with old blocks, so
-            // they get a number that leaves a second rewrite.
-            self.request_rewrite(MessageId(through.0.saturating_sub(1)), &erasures)
-                .await?;
-            position.segments = SegmentPosition::default();
-            bail!("a segment of the cold tier is lost or damaged; repair or abandon it");
-        }
         if position.rewritten_at.is_none() {
+            if let Some(step) = self.compact_next(position, bytes_max).await? {
+                return Ok(step);
+            }
+            if position.segments.has_skipped {
+                // The nodes need not wait for the repair. But it may fill their caches with old blocks. So
+                // they get a number below the goal, and rewrite their files again for the goal itself.
+                let preliminary = MessageId(through.0.saturating_sub(1));
+                self.request_rewrite(preliminary, &erasures).await?;
+                position.segments = SegmentPosition::default();
+                bail!("a segment of the cold tier is lost or damaged; repair or abandon it");
+            }
             position.has_old_segments = self.has_unreferenced_segments().await?;
             position.rewritten_at = Some(clock::now());
         }
-        self.request_rewrite(through, &erasures).await?;
 
-        // This comes first, so that it notes the collector's time while the nodes work.
-        let are_segments_deleted = self.are_old_segments_deleted(position);
-        let (done, nodes) = self.nodes_done(through).await?;
-        let percent = SEGMENTS_PERCENT + (usize::from(99 - SEGMENTS_PERCENT) * done / nodes) as u8;
-        if done < nodes || !are_segments_deleted {
-            return Ok(Step::Waiting { percent });
+        self.request_rewrite(through, &erasures).await?;
+        if let Some(waiting) = self.wait_for_old_files(position, through).await? {
+            return Ok(waiting);
         }
-        if (erasures.first_hidden).is_none_or(|first| first > through) {
-            return Ok(Step::Finished);
+
+        // One command finishes a limited number of erasures.
+        if (erasures.first_hidden).is_some_and(|first| first <= through) {
+            self.change(ErasureChange::Finish(through)).await?;
+            return Ok(Step::advanced(1, 1, 0));
         }
-        self.change(ErasureChange::Finish(through)).await?;
-        Ok(Step::Advanced { percent, bytes: 0 })
+        Ok(Step::Finished)
     }
 }
 
 impl FinishErasures<'_> {
+    /// Compacts the next segments. `None` if none is left.
+    async fn compact_next(
+        &mut self,
+        position: &mut Position,
+        bytes_max: u64,
+    ) -> anyhow::Result<Option<Step>> {
+        let Some(segments) = &mut self.segments else {
+            return Ok(None);
+        };
+        let step = segments.step(&mut position.segments, bytes_max).await?;
+        let Step::Advanced { percent, bytes } = step else {
+            return Ok(None);
+        };
+        let percent = (u16::from(percent) * u16::from(SEGMENTS_PERCENT) / 100) as u8;
+        Ok(Some(Step::Advanced { percent, bytes }))
+    }
+
+    /// `None` once all nodes have rewritten their files, and the old segments are deleted.
+    async fn wait_for_old_files(
+        &self,
+        position: &mut Position,
+        through: MessageId,
+    ) -> anyhow::Result<Option<Step>> {
+        // This comes first, so that it notes the collector's time while the nodes work.
+        let are_segments_deleted = self.are_old_segments_deleted(position);
+        let (done, nodes) = self.nodes_done(through).await?;
+        let waits_for = if done < nodes {
+            "rewrite-files on all nodes"
+        } else if !are_segments_deleted {
+            "collect-segments, which keeps old segments for up to twice cold.orphan_ttl"
+        } else {
+            return Ok(None);
+        };
+        let percent = SEGMENTS_PERCENT + (usize::from(99 - SEGMENTS_PERCENT) * done / nodes) as u8;
+        Ok(Some(Step::Waiting { percent, waits_for }))
+    }
+
     async fn change(&self, change: ErasureChange) -> anyhow::Result<()> {
         let (command, deadline) = (ChangeErasure { change }, Instant::now() + SHARD_TIMEOUT);
         Ok(self.node.gateway.execute(&command, deadline).await?)

@@ -7,7 +7,7 @@
 //! or the wait before it deletes an unreferenced segment.
 //!
 //! Owner of the state: the directory `scrub/` of the data directory, which a rebuild empties.
-//! Invariant: the node checks each stored finding again, so a wrong or lost file does no harm.
+//! Invariant: a lost file does no harm: the passes then begin again.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

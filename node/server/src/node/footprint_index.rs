@@ -1,8 +1,9 @@
 //! Keeps the footprint index exact, with two passes of the meta group's leader (decision 0155).
 //!
 //! The *footprint index* lists the places in which each user has left something, for their erasure. Commands
-//! write it from cluster version 2 on. `index-footprints` adds older data: after an upgrade, a restore, or a
-//! *rewind*, a recovery that may have lost data. `prune-footprints` deletes the footprints of data that is gone.
+//! write it from cluster version 2 on. `index-footprints` adds older data: after an upgrade, a promotion, the
+//! restore of a backup without the index, or a *rewind*, a recovery that may have lost data.
+//! `prune-footprints` deletes the footprints of data that is gone.
 //!
 //! Owner of the state: the list of the used slots, which only saves work.
 
@@ -17,6 +18,7 @@ use carillon_core::read::FootprintCursor;
 use carillon_core::{SLOTS, Slot, SlotRange};
 use carillon_routing::query;
 use carillon_worker::{Pass, Step};
+use futures_util::future::try_join_all;
 use tokio::time::Instant;
 
 use crate::node::Node;
@@ -27,14 +29,22 @@ const SHARD_TIMEOUT: Duration = Duration::from_secs(30);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between two passes that prune the index.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+/// Maximum number of slots that a pass reads at the same time. Their cursors must fit into its position.
+const LANES_MAX: usize = 8;
+
+/// The place of a slot in a pass. A shard has consecutive slots, so slots of consecutive ranks are in
+/// different shards.
+fn rank(slot: Slot) -> u16 {
+    slot.0.reverse_bits() >> (u16::BITS - SLOTS.ilog2())
+}
 
 /// Where a pass continues.
 #[derive(Default, Decode, Encode)]
 struct Position {
-    /// The number of slots that are done.
-    slots: u16,
-    /// `None` at the beginning of the next slot.
-    within: Option<FootprintCursor>,
+    /// The slots with a lower [`rank`] are done, or in `lanes`.
+    begun: u16,
+    /// The slots that the pass is reading, each with its next page.
+    lanes: Vec<(Slot, FootprintCursor)>,
 }
 
 impl Record for Position {
@@ -44,8 +54,8 @@ impl Record for Position {
 /// The pass that deletes needless footprints, or else the one that adds missing ones.
 struct FootprintPass<'a, const PRUNES: bool> {
     node: &'a Node,
-    /// The slots that had data when this node joined the pass, in order.
-    used: Option<Vec<Slot>>,
+    /// The slots that had data when this node joined the pass, by [`rank`].
+    used: Vec<Slot>,
 }
 
 impl<const PRUNES: bool> Pass for FootprintPass<'_, PRUNES> {
@@ -70,23 +80,51 @@ impl<const PRUNES: bool> Pass for FootprintPass<'_, PRUNES> {
     }
 
     async fn step(&mut self, position: &mut Position, _: u64) -> anyhow::Result<Step> {
-        let is_first = position.slots == 0 && position.within.is_none();
-        let used = match self.used.take().filter(|_| !is_first) {
-            Some(used) => used,
-            None => self.list_slots().await?,
-        };
-        let next = used.iter().find(|slot| slot.0 >= position.slots).copied();
-        let Some(slot) = next else {
-            return Ok(Step::Finished);
-        };
-        self.used = Some(used);
+        if position.begun == 0 || self.used.is_empty() {
+            self.used = self.list_slots().await?;
+            self.used.sort_unstable_by_key(|slot| rank(*slot));
+        }
 
-        let start = if PRUNES {
-            FootprintCursor::Index
-        } else {
-            FootprintCursor::Records
-        };
-        let from = position.within.clone().unwrap_or_else(|| start(Vec::new()));
+        // Fill the lanes: one for each node, so that the rate grows with the cluster.
+        let lanes = (self.node.cluster().meta().map.nodes.len()).clamp(1, LANES_MAX);
+        let waiting = &self.used[self
+            .used
+            .partition_point(|slot| rank(*slot) < position.begun)..];
+        for slot in waiting
+            .iter()
+            .take(lanes.saturating_sub(position.lanes.len()))
+        {
+            let start = if PRUNES {
+                FootprintCursor::Index(Vec::new())
+            } else {
+                FootprintCursor::Records(Vec::new())
+            };
+            position.lanes.push((*slot, start));
+            position.begun = rank(*slot) + 1;
+        }
+        if position.lanes.is_empty() {
+            self.used.clear();
+            return Ok(Step::Finished);
+        }
+
+        let pages = (position.lanes.iter()).map(|(slot, from)| self.mend_page(*slot, from.clone()));
+        let pages = try_join_all(pages).await?;
+        let bytes = pages.iter().map(|(_, bytes)| bytes).sum::<u64>() / pages.len() as u64;
+        let next = (position.lanes.iter().zip(pages))
+            .filter_map(|((slot, _), (next, _))| Some((*slot, next?)));
+        position.lanes = next.collect();
+        let done = usize::from(position.begun) - position.lanes.len();
+        Ok(Step::advanced(done, SLOTS.into(), bytes))
+    }
+}
+
+impl<const PRUNES: bool> FootprintPass<'_, PRUNES> {
+    /// Corrects the footprints of one page. Returns where the next page begins, and the bytes read.
+    async fn mend_page(
+        &self,
+        slot: Slot,
+        from: FootprintCursor,
+    ) -> anyhow::Result<(Option<FootprintCursor>, u64)> {
         let (gateway, deadline) = (&self.node.gateway, Instant::now() + SHARD_TIMEOUT);
         let page = gateway
             .query(query::StaleFootprints { slot, from }, deadline)
@@ -104,13 +142,9 @@ impl<const PRUNES: bool> Pass for FootprintPass<'_, PRUNES> {
                 .execute(&UpdateFootprints { footprints }, deadline)
                 .await?;
         }
-        position.slots = slot.0 + u16::from(page.next.is_none());
-        position.within = page.next;
-        Ok(Step::advanced(slot.0.into(), SLOTS.into(), page.bytes))
+        Ok((page.next, page.bytes))
     }
-}
 
-impl<const PRUNES: bool> FootprintPass<'_, PRUNES> {
     async fn list_slots(&self) -> anyhow::Result<Vec<Slot>> {
         let (gateway, deadline) = (&self.node.gateway, Instant::now() + SHARD_TIMEOUT);
         let ask = |slots: SlotRange| async move {
@@ -138,8 +172,14 @@ impl Node {
     pub(super) async fn maintain_footprint_index(self: Arc<Self>) {
         let node = &*self;
         tokio::join!(
-            self.run_pass(FootprintPass::<false> { node, used: None }),
-            self.run_pass(FootprintPass::<true> { node, used: None }),
+            self.run_pass(FootprintPass::<false> {
+                node,
+                used: Vec::new()
+            }),
+            self.run_pass(FootprintPass::<true> {
+                node,
+                used: Vec::new()
+            }),
         );
     }
 }

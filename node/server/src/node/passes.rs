@@ -163,6 +163,7 @@ impl Node {
                 finished_at_ms: millis(progress.finished_at),
                 due_at_ms: millis(progress.due_at.filter(|_| running.is_none())),
                 overdue: is_overdue(&status),
+                waits_for: status.waits_for.unwrap_or_default().to_owned(),
                 error: status.error.unwrap_or_default(),
             }
         };
@@ -183,12 +184,16 @@ impl Node {
                 hours % 24,
                 running.percent
             );
-            let action = match status.error {
-                Some(error) => {
+            let action = match (status.error, status.waits_for) {
+                (Some(error), _) => {
                     message += &format!("; its last step failed: {error}");
                     "remove the cause of the error; the pass then continues"
                 }
-                None => {
+                (None, Some(work)) => {
+                    message += &format!("; it waits for {work}");
+                    "run carillon admin passes, and look at that work"
+                }
+                (None, None) => {
                     "check the speed of the disks and of the object store, or raise store.scrub_bytes_per_s"
                 }
             };

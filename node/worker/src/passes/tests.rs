@@ -3,6 +3,7 @@
 use std::future::ready;
 
 use carillon_codec::{Decode, Encode};
+use tokio::time::sleep;
 
 use super::*;
 
@@ -161,4 +162,48 @@ async fn node_that_may_not_run_a_pass_makes_no_step() {
     _ = timeout(HOUR, passes.run(ReadDisk(disk.clone()), || ready(false))).await;
     assert_eq!(disk.lock().read_bytes, 0);
     assert_eq!(passes.status(KIND).progress.running, None);
+}
+
+/// A pass on demand, which waits in each step. It cannot read a goal of `None`.
+struct OnDemand(Arc<Mutex<Option<u64>>>);
+
+impl Pass for OnDemand {
+    const KIND: PassKind = KIND;
+    const IS_ON_DEMAND: bool = true;
+    type Position = Offset;
+
+    fn interval(&self) -> Duration {
+        HOUR / 10
+    }
+
+    async fn goal(&mut self) -> anyhow::Result<u64> {
+        (*self.0.lock()).ok_or_else(|| anyhow!("no leader"))
+    }
+
+    async fn step(&mut self, _: &mut Offset, _: u64) -> anyhow::Result<Step> {
+        let (percent, waits_for) = (50, "a node");
+        Ok(Step::Waiting { percent, waits_for })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pass_on_demand_shows_why_it_cannot_begin_and_what_it_waits_for() {
+    let (goal, passes) = (
+        Arc::new(Mutex::new(None)),
+        node(BTreeMap::new(), BTreeMap::new()),
+    );
+    for (now, error, waits_for) in [
+        (None, Some("no leader"), None),
+        (Some(0), None, None),
+        (Some(1), None, Some("a node")),
+    ] {
+        let pass = OnDemand(Arc::clone(&goal));
+        *goal.lock() = now;
+        _ = timeout(HOUR, passes.run(pass, || ready(true))).await;
+        let status = passes.status(KIND);
+        assert_eq!(
+            (status.error.as_deref(), status.waits_for),
+            (error, waits_for)
+        );
+    }
 }

@@ -41,6 +41,8 @@ pub struct RestoredFrom {
     /// The ledger of the original cluster, from cluster version 2 on. The creation of the cluster
     /// moves it to [`MetaState::source_ledger`](crate::map::MetaState::source_ledger).
     pub ledger: Option<Box<SourceLedger>>,
+    /// Whether the backup has a complete footprint index. Never before cluster version 2.
+    pub has_footprint_index: bool,
 }
 
 /// The cluster whose role a restored one claims when it is promoted.

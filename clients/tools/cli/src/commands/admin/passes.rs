@@ -101,7 +101,7 @@ fn to_json(passes: &[Reported<'_>]) -> Value {
 
 /// Formats the result of [`collect`]. A pass that fails or is overdue always has its own row.
 fn table(passes: &[Reported<'_>], now_ms: i64) -> comfy_table::Table {
-    let mut table = output::table(&["pass", "where", "state", "last finished", "error"]);
+    let mut table = output::table(&["pass", "where", "state", "last finished", "note"]);
     let key = |one: &Reported<'_>| (one.pass.cluster_wide, one.pass.kind, State::of(one.pass));
     for alike in passes.chunk_by(|a, b| key(a) == key(b)) {
         let is_healthy = matches!(State::of(alike[0].pass), State::Running | State::Waiting);
@@ -127,8 +127,14 @@ fn row(group: &[Reported<'_>], now_ms: i64) -> [String; 5] {
         Some(at_ms) if group.len() == 1 => format!("{} ago", span(at_ms, now_ms)),
         Some(at_ms) => format!("up to {} ago", span(at_ms, now_ms)),
     };
-    let (state, error) = (state(group, now_ms), format::printable(&pass.error));
-    [name(pass.kind()), place, state, finished, error]
+    let is_alike = group.iter().all(|one| one.pass.waits_for == pass.waits_for);
+    let note = if pass.error.is_empty() && !pass.waits_for.is_empty() && is_alike {
+        format!("waits for {}", pass.waits_for)
+    } else {
+        pass.error.clone()
+    };
+    let (state, note) = (state(group, now_ms), format::printable(&note));
+    [name(pass.kind()), place, state, finished, note]
 }
 
 /// Describes the state of a row. Several passes show their range of progress, or their next start.
@@ -222,16 +228,21 @@ mod tests {
             due_at_ms: NOW_MS - 1,
             ..waiting(PassKind::BaseBackup)
         };
+        let blocked = Pass {
+            waits_for: "node 2".to_owned(),
+            ..running(PassKind::FinishErasures, 99)
+        };
         let nodes = nodes([
             vec![idle, waiting(PassKind::Scrub)],
             vec![waiting(PassKind::Scrub), due],
-            vec![running(PassKind::CompareReplicas, 40)],
+            vec![running(PassKind::CompareReplicas, 40), blocked],
         ]);
         assert_eq!(
             rows(&nodes),
             [
                 "compare-replicas|cluster|running 40%|2h 0m ago|",
                 "base-backup|cluster|due|2h 0m ago|",
+                "finish-erasures|cluster|running 99%|2h 0m ago|waits for node 2",
                 "scrub|node 1|next in 3h 0m|2h 0m ago|",
                 "scrub|node 2|next in 3h 0m|2h 0m ago|",
                 "index-messages|node 1|idle|never|",
