@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::proto as v1;
 use carillon_client::{Api, BackendClient, Credentials, Range, text};
+use carillon_proto::admin::PassKind;
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, FAILPOINTS, http_get};
 use carillon_tests::load::seed;
@@ -16,6 +17,7 @@ use rand::{Rng as _, SeedableRng as _};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
+use super::erasure::deadline::wait_for_pass;
 use super::tiers::{self, api, wait_offloaded};
 
 /// The target is two seconds. A busy machine may need longer.
@@ -216,6 +218,70 @@ async fn search_finds_messages_in_cold_tier() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_index_gets_the_newest_messages_first_and_continues_after_a_restart() -> Result<()> {
+    let mut cluster = start_one_shard().await?;
+    tiers::import(&cluster).await?;
+    let bo = api(&cluster, "bo")?;
+    let sent = bo.send(tiers::GROUP, text("today")).await?;
+    let newest = format!("history/{}", sent.seq);
+
+    // Each slot takes a second in each round, so the old years come much later.
+    kill_all(&mut cluster, true, "search.history=delay(1000)").await?;
+    finds(&bo, "today", &[&newest]).await?;
+    let before = wait_for_pass(&cluster, PassKind::IndexMessages, |pass| pass.percent > 0).await?;
+    finds(&bo, "message 77", &[]).await?;
+
+    kill_all(&mut cluster, false, "search.history=error").await?;
+    let after = wait_for_pass(&cluster, PassKind::IndexMessages, |pass| {
+        !pass.error.is_empty()
+    })
+    .await?;
+    ensure!(
+        after.percent >= before.percent,
+        "{before:?} became {after:?}"
+    );
+    finds(&bo, "today", &[&newest]).await?;
+
+    kill_all(&mut cluster, false, "").await?;
+    finds(&bo, "message 77", &["history/77"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_catch_up_keeps_its_progress_after_a_crash() -> Result<()> {
+    const MISSED: usize = 12;
+    let mut cluster = start_one_shard().await?;
+    let al = api(&cluster, "al")?;
+    al.send("direct:al,al", text("before")).await?;
+    finds(&al, "before", &["direct:al,al/1"]).await?;
+    kill_all(&mut cluster, false, "search.commit=error").await?;
+    for number in 0..MISSED {
+        al.send(format!("direct:al,user{number}"), text("missed"))
+            .await?;
+    }
+    cluster.flush_shard(1, 1).await?;
+
+    kill_all(&mut cluster, false, "search.catch_up=delay(2000)").await?;
+    let some = eventually(FOUND_LIMIT, async || {
+        let count = found(&al, "missed").await?.len();
+        ensure!((1..MISSED).contains(&count), "{count} are found");
+        Ok(count)
+    })
+    .await?;
+    kill_all(&mut cluster, false, "search.catch_up=error").await?;
+    ensure!(
+        found(&al, "missed").await?.len() >= some,
+        "the progress is lost"
+    );
+
+    kill_all(&mut cluster, false, "").await?;
+    eventually(FOUND_LIMIT, async || {
+        ensure!(found(&al, "missed").await?.len() == MISSED);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn search_finds_messages_offloaded_just_before_crash() -> Result<()> {
     let cold = tempfile::tempdir()?;
     let mut cluster = Cluster::start(options(&cold)).await?;
@@ -339,9 +405,9 @@ async fn burst_of_long_texts_does_not_hold_back_messages_of_others() -> Result<(
     .await
 }
 
-/// A slow pass sees the shard at a later time than the changes that it indexes.
+/// A slow cycle sees the shard at a later time than the changes that it indexes.
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_sent_during_slow_pass_are_found_after_crash() -> Result<()> {
+async fn messages_sent_during_slow_cycle_are_found_after_crash() -> Result<()> {
     let mut cluster = start_one_shard().await?;
     let ann = api(&cluster, "ann")?;
     ann.create_group(Some("team".into()), "Team", &[]).await?;
@@ -351,7 +417,7 @@ async fn messages_sent_during_slow_pass_are_found_after_crash() -> Result<()> {
     let failpoint = format!("search.read=delay({})", slow.as_millis());
     kill_all(&mut cluster, false, &failpoint).await?;
 
-    // The first pass reads all conversations. The second one reads `team`, but no group that is
+    // The first cycle reads all conversations. The second one reads `team`, but no group that is
     // created after its start.
     let (mut expected, mut ticks, mut commits) = (Vec::new(), 0, 0);
     let deadline = Instant::now() + 2 * (slow + FOUND_LIMIT);

@@ -1,11 +1,11 @@
 //! Shares the indexer among senders.
 //!
-//! Searches find a message only when the pass that read it has been committed. So a pass indexes a
-//! limited amount of text of each sender, and defers the rest to later passes. One user's burst of
+//! Searches find a message only when the cycle that read it has been committed. So a cycle indexes a
+//! limited amount of text of each sender, and defers the rest to later cycles. One user's burst of
 //! long texts then delays the messages of others by one share, and not by the whole burst.
 //!
-//! A *pass* is one round of the indexer: it reads the new messages and commits them. A sender's
-//! *share* is the text that one pass indexes for them. The backlog is only in memory. So the
+//! A *cycle* is one turn of the indexer: it reads the new messages and commits them. A sender's
+//! *share* is the text that one cycle indexes for them. The backlog is only in memory. So the
 //! *watermark*, the stored time from which the indexer reads after a restart, must stay before each
 //! deferred message.
 
@@ -14,13 +14,13 @@ use std::time::Instant;
 
 use carillon_core::{ConversationId, Seq, SlotRange, TimestampMs, UserId};
 
-/// Size of the text that a pass indexes for each sender, in bytes. That takes about 0.15 s, at the
+/// Size of the text that a cycle indexes for each sender, in bytes. That takes about 0.15 s, at the
 /// speed of the index in docs/internals/measured-operations.md.
 const SHARE_BYTES: usize = 512 << 10;
 /// Maximum number of deferred messages, which bounds the memory. Further ones are indexed at once.
 const DEFERRED_MAX: usize = 100_000;
 
-/// A message that a later pass indexes. That pass reads the message again, so it cannot undo an
+/// A message that a later cycle indexes. That cycle reads the message again, so it cannot undo an
 /// edit or a deletion that was indexed in the meantime.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct DeferredMessage {
@@ -32,7 +32,7 @@ pub(super) struct DeferredMessage {
     pub deferred_at: Instant,
 }
 
-/// The deferred messages of each sender, and how much of their share the current pass has used.
+/// The deferred messages of each sender, and how much of their share the current cycle has used.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     /// No queue is empty.
@@ -46,7 +46,7 @@ impl Backlog {
     /// Renews all shares, and returns the oldest deferred messages that fit into them.
     /// A sender whose queue remains has used the whole share, so their new messages wait, too.
     /// The returned messages no longer count in [`Self::earliest_stored_at`].
-    pub fn begin_pass(&mut self) -> Vec<DeferredMessage> {
+    pub fn begin_cycle(&mut self) -> Vec<DeferredMessage> {
         self.used_bytes = HashMap::new();
         let mut due = Vec::new();
         self.queues.retain(|sender, queue| {
@@ -99,7 +99,7 @@ mod tests {
 
     const LONG_BYTES: usize = SHARE_BYTES / 8;
 
-    /// Offers a message as the indexer does. Returns whether the current pass indexes it.
+    /// Offers a message as the indexer does. Returns whether the current cycle indexes it.
     fn offer(backlog: &mut Backlog, sender: &str, seq: u64, text_bytes: usize) -> bool {
         let sender: UserId = sender.parse().unwrap();
         let is_admitted = backlog.admit(&sender, text_bytes);
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn burst_is_spread_over_passes_and_defers_nobody_else() {
+    fn burst_is_spread_over_cycles_and_defers_nobody_else() {
         let mut backlog = Backlog::default();
         let mut indexed: Vec<u64> = (1..=100)
             .filter(|seq| offer(&mut backlog, "eve", *seq, LONG_BYTES))
@@ -126,7 +126,7 @@ mod tests {
         while backlog.waits_since().is_some() {
             let next = TimestampMs(indexed.len() as i64 + 1);
             assert_eq!(backlog.earliest_stored_at(SlotRange::ALL), Some(next));
-            let due = backlog.begin_pass();
+            let due = backlog.begin_cycle();
             assert!((1..=8).contains(&due.len()));
             indexed.extend(due.iter().map(|message| message.seq.0));
             assert!(offer(&mut backlog, "bob", 200, LONG_BYTES));

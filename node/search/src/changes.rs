@@ -1,7 +1,7 @@
 //! Conversations with entries that the search index has not read yet.
 //!
 //! Replicas call [`Changes::note`] after they have stored entries. That must be cheap, so it keeps
-//! only the first new seq of each conversation. The indexer's thread works in *passes*: it calls
+//! only the first new seq of each conversation. The indexer's thread works in *cycles*: it calls
 //! `take`, reads and commits the entries, calls `confirm`, and then `wait`. Requests to erase
 //! senders and to stop use the same mutex, so they wake it, too.
 
@@ -98,12 +98,12 @@ impl Changes {
         std::mem::take(&mut self.pending.lock().erasures)
     }
 
-    /// Begins a pass of the indexer. A pass without recorded changes counts as lag, too: it may
+    /// Begins a cycle of the indexer. A cycle without recorded changes counts as lag, too: it may
     /// read a whole shard.
     pub(super) fn take(&self) -> ChangeSet {
         let mut pending = self.pending.lock();
         let since = pending.recorded_since.take().unwrap_or_else(Instant::now);
-        // An earlier time stays: the previous pass has failed, or has deferred messages.
+        // An earlier time stays: the previous cycle has failed, or has deferred messages.
         pending.taken_since.get_or_insert(since);
         ChangeSet {
             conversations: std::mem::take(&mut pending.conversations),
@@ -112,7 +112,7 @@ impl Changes {
     }
 
     /// Records that searches find everything that was taken, except messages that are deferred
-    /// since the given time. A pass *defers* the texts beyond a sender's share to later passes, so
+    /// since the given time. A cycle *defers* the texts beyond a sender's share to later cycles, so
     /// that one user's burst does not delay all others.
     pub(super) fn confirm(&self, deferred_since: Option<Instant>) {
         self.pending.lock().taken_since = deferred_since;

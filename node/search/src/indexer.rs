@@ -1,14 +1,15 @@
 //! Updates the search index from the shards' state, about a second after messages are stored.
 //!
-//! The indexer works in *passes*. Each pass reads what has changed, and commits it together with the
+//! The indexer works in *cycles*. Each cycle reads what has changed, and commits it together with the
 //! *watermark*: for each slot, the time through which the index is complete. How it reads a shard depends on
 //! what it knows:
 //!
 //! - Usually the shard is *caught up*: the code that applies entries has recorded each changed conversation.
 //!   The indexer reads these conversations forward from their first new entry.
 //! - After a start, or when too many changes were recorded, the shard's activity index names the changed
-//!   conversations. The indexer reads each backward from its end to the watermark.
-//! - A new shard is caught up at once. Its old messages, the *history*, follow in later passes.
+//!   conversations. The indexer reads each backward from its end to the watermark. That *catch-up* goes slot by
+//!   slot, and may take many cycles. Each finished slot gets a new watermark, so a restart continues.
+//! - A new shard is caught up at once. Its old messages, the *history*, follow in later cycles.
 //!
 //! The indexer skips lost segments, which leaves a *gap* in their slots. It reads their history again once
 //! the segments are repaired or abandoned. After a change of the index's definition it also reads old
@@ -16,7 +17,7 @@
 //!
 //! A *slot* is a hash value of conversation ids, and a shard has a range of them. The *activity
 //! index* lists a slot's conversations by the time of their last change. The *cold tier* is the
-//! object store with old, *offloaded* messages: ranges of them in files called *segments*. A pass
+//! object store with old, *offloaded* messages: ranges of them in files called *segments*. A cycle
 //! *defers* the messages of a sender who exceeds a fair share. Indexing a message again replaces
 //! it, so reading too much is always safe.
 //!
@@ -58,16 +59,18 @@ use crate::document::{Entry, entry};
 use crate::watermark::IndexWatermark;
 use crate::{Changes, Metrics, Progress};
 
-/// Minimum time between two commits, unless messages are deferred.
+/// Minimum time between two commits, unless work is left.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which an idle indexer checks for added and removed shards.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay after an error of the disk or the cold tier.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// How far the watermark stays behind a shard's last entry. A replica records a change only after
-/// it has stored the entry, so a snapshot may have entries that the pass has not taken. The margin
+/// it has stored the entry, so a snapshot may have entries that the cycle has not taken. The margin
 /// must exceed that delay. A larger one only reads more entries again after a start.
 const REREAD_MS: i64 = 10_000;
+/// Time after which a cycle leaves the other slots of a catch-up to the next one.
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 /// Number of messages that are written to the index at a time.
 const DOCUMENTS_TOGETHER: usize = 1_000;
 /// Limits of one read of a timeline, in entries and in bytes.
@@ -89,12 +92,14 @@ pub(super) struct Sources {
     pub metrics: Arc<Metrics>,
 }
 
-/// The state of a shard when a pass read it.
+/// The state of a shard when a cycle read it.
 #[derive(Debug, Clone, Copy)]
 struct ShardPosition {
     slots: SlotRange,
     /// The time of its last entry.
     at: TimestampMs,
+    /// The first slot that its catch-up has not read; `None` after the catch-up.
+    unread_from: Option<Slot>,
 }
 
 /// Whether a message may wait in the [`Backlog`].
@@ -115,11 +120,14 @@ pub(super) struct Indexer {
     parts: Vec<Part>,
     /// When and why reading old messages has failed, until it is retried.
     old_messages_failure: Option<(Instant, String)>,
-    /// The last pass had no time for the rest of the old messages.
+    /// The last cycle had no time for the rest of the old messages.
     has_more_old_messages: bool,
-    /// The shards whose changes have all been recorded since the last pass. Other shards may have
+    /// The shards whose changes have all been recorded since the last cycle. Other shards may have
     /// unrecorded changes, for example from before the start.
-    caught_up: BTreeMap<ShardId, ShardPosition>,
+    positions: BTreeMap<ShardId, ShardPosition>,
+    /// Too many changes have interrupted a catch-up. If this cycle left a rest again, that could repeat
+    /// for as long as the load lasts, and the last slots would never be read.
+    must_finish_catch_up: bool,
     backlog: Backlog,
     /// The compaction that erasures wait for.
     compaction: Option<(Compaction, Vec<SenderErasure>)>,
@@ -197,7 +205,8 @@ impl Indexer {
             parts: options.definition.parts(),
             old_messages_failure: None,
             has_more_old_messages: false,
-            caught_up: BTreeMap::new(),
+            must_finish_catch_up: false,
+            positions: BTreeMap::new(),
             backlog: Backlog::default(),
             compaction: None,
             documents: Vec::new(),
@@ -230,17 +239,24 @@ impl Indexer {
     }
 
     fn run(mut self, runtime: &Handle) {
+        let mut erasures = Vec::new();
         loop {
-            // Take them first, so that the pass reads a state in which the senders are erased.
-            let erasures = self.sources.changes.take_erasures();
-            // A panic or a failed read ends only this pass. It may leave the writer half changed,
-            // so the next pass rolls back.
-            let passed = contain(|| self.pass(runtime)).unwrap_or_else(|interruption| {
+            // Take them first, so that the cycle reads a state in which the senders are erased.
+            erasures.extend(self.sources.changes.take_erasures());
+            // A panic or a failed read ends only this cycle. It may leave the writer half changed,
+            // so the next cycle rolls back.
+            let result = contain(|| self.run_cycle(runtime)).unwrap_or_else(|interruption| {
                 self.has_write_failed = true;
                 Err(interruption.into())
             });
-            // After a failure the erasures are dropped, which gives their callers an error.
-            let idle = match passed.and_then(|()| self.erase(erasures)) {
+            // A compaction waits for a catch-up, which may find deletions. After a failure the erasures are
+            // dropped, which gives their callers an error.
+            let is_catching_up = result.is_ok() && self.is_catching_up();
+            erasures.retain(|erasure| !(erasure.compacts && erasure.done.is_closed()));
+            let due = erasures.extract_if(.., |erasure| !(erasure.compacts && is_catching_up));
+            let due = Vec::from_iter(due);
+            let idle = match result.and_then(|()| self.erase(due)) {
+                Ok(()) if is_catching_up => Duration::ZERO,
                 Ok(()) if self.has_more_old_messages || self.compaction.is_some() => Duration::ZERO,
                 Ok(()) if self.backlog.waits_since().is_some() => Duration::ZERO,
                 Ok(()) => CHECK_INTERVAL,
@@ -248,9 +264,9 @@ impl Indexer {
                     self.has_write_failed |= error.is::<SearchError>();
                     let error = format!("{error:#}");
                     tracing::warn!(error, "cannot update search index; will retry");
-                    // The pass has taken the recorded changes and lost them. So all shards are read
+                    // The cycle has taken the recorded changes and lost them. So all shards are read
                     // from their watermarks.
-                    self.caught_up.clear();
+                    self.positions.clear();
                     self.compaction = None;
                     RETRY_DELAY
                 }
@@ -267,7 +283,7 @@ impl Indexer {
 
     /// Removes senders, and continues the compaction. That includes messages whose removal the indexer
     /// has missed.
-    /// Call it only after a complete pass.
+    /// Call it only after a complete cycle, and for a compaction only after all catch-ups.
     fn erase(&mut self, erasures: Vec<SenderErasure>) -> anyhow::Result<()> {
         if !erasures.is_empty() {
             for sender in erasures.iter().flat_map(|erasure| &erasure.senders) {
@@ -299,7 +315,7 @@ impl Indexer {
         Ok(())
     }
 
-    /// Returns to the last commit. The pass then reads the messages since then again.
+    /// Returns to the last commit. The cycle then reads the messages since then again.
     fn roll_back(&mut self) -> Result<(), SearchError> {
         self.writer.roll_back()?;
         self.watermark = committed_watermark(&self.writer)?;
@@ -309,8 +325,8 @@ impl Indexer {
         Ok(())
     }
 
-    /// Indexes the changes of all shards since the last pass, and commits them.
-    fn pass(&mut self, runtime: &Handle) -> anyhow::Result<()> {
+    /// Indexes the changes of all shards since the last cycle, and commits them.
+    fn run_cycle(&mut self, runtime: &Handle) -> anyhow::Result<()> {
         // Take the changes before reading, so that all recorded entries are readable.
         let ChangeSet {
             conversations: changed,
@@ -321,21 +337,22 @@ impl Indexer {
         if self.has_write_failed {
             self.roll_back()?;
         }
+        self.must_finish_catch_up = is_overfull && self.is_catching_up();
         if is_overfull {
-            self.caught_up.clear();
+            self.positions.clear();
         }
 
-        // A due message that this pass does not read is in a shard that is not caught up. That
+        // A due message that this cycle does not read is in a shard that is not caught up. That
         // shard is read from its watermark, which has not passed the message.
-        // *Due* messages are the deferred ones that the backlog releases for this pass.
-        let due = self.backlog.begin_pass();
+        // *Due* messages are the deferred ones that the backlog releases for this cycle.
+        let due = self.backlog.begin_cycle();
         let replicas = self.sources.shards.all();
         let readers: Vec<_> = replicas
             .iter()
             .map(|replica| replica.reader().clone())
             .collect();
         let is_here = |shard: &ShardId| readers.iter().any(|reader| reader.id() == *shard);
-        self.caught_up.retain(|shard, _| is_here(shard));
+        self.positions.retain(|shard, _| is_here(shard));
 
         let mut here = BTreeSet::new();
         for reader in readers.iter().filter(|reader| reader.id() != META_SHARD) {
@@ -344,11 +361,12 @@ impl Indexer {
             // The changes of slots that were in another shard meanwhile may have been dropped.
             let has_same_slots = |last: &ShardPosition| slots == last.slots;
             let last = self
-                .caught_up
+                .positions
                 .get(&reader.id())
                 .copied()
                 .filter(has_same_slots);
-            let is_new = last.is_none() || self.watermark.of(slots).is_none();
+            let is_new = last.is_none_or(|last| last.unread_from.is_some())
+                || self.watermark.of(slots).is_none();
             let mut ids = changed
                 .keys()
                 .chain(due.iter().map(|due| &due.conversation));
@@ -363,12 +381,10 @@ impl Indexer {
             // changed the slots since the check above.
             if snapshot.applied().is_some() {
                 let last = last.filter(|_| snapshot.slots() == slots);
-                self.index_shard(&snapshot, &changed, &due, last, runtime)?;
-                let (slots, at) = (snapshot.slots(), snapshot.clock().last_ms);
-                self.caught_up
-                    .insert(reader.id(), ShardPosition { slots, at });
+                let position = self.index_shard(&snapshot, &changed, &due, last, runtime)?;
+                self.positions.insert(reader.id(), position);
             } else {
-                self.caught_up.remove(&reader.id());
+                self.positions.remove(&reader.id());
             }
         }
 
@@ -382,8 +398,16 @@ impl Indexer {
             self.is_dirty = false;
         }
         self.publish_progress();
-        self.sources.changes.confirm(self.backlog.waits_since());
+        if !self.is_catching_up() {
+            self.sources.changes.confirm(self.backlog.waits_since());
+        }
         Ok(())
+    }
+
+    fn is_catching_up(&self) -> bool {
+        self.positions
+            .values()
+            .any(|shard| shard.unread_from.is_some())
     }
 
     /// Has the history of slots read again whose lost segments were repaired or abandoned. That finds
@@ -401,8 +425,8 @@ impl Indexer {
         }
     }
 
-    /// Indexes the new entries of a shard. `last` is its position at the last pass, if all changes
-    /// since then have been recorded.
+    /// Indexes the new entries of a shard. `last` is its position at the last cycle, if all changes
+    /// since then have been recorded. Returns the new position.
     fn index_shard(
         &mut self,
         snapshot: &ShardSnapshot,
@@ -410,22 +434,23 @@ impl Indexer {
         due: &[DeferredMessage],
         last: Option<ShardPosition>,
         runtime: &Handle,
-    ) -> anyhow::Result<()> {
-        let (slots, reader) = (snapshot.slots(), snapshot.reader());
+    ) -> anyhow::Result<ShardPosition> {
+        let (slots, reader, at) = (
+            snapshot.slots(),
+            snapshot.reader(),
+            snapshot.clock().last_ms,
+        );
         // The arms are a new shard, one that is not caught up, and one that is.
-        let complete_at = match (self.watermark.of(slots), last) {
+        let (complete_at, unread_from) = match (self.watermark.of(slots), last) {
             (None, _) => {
                 tracing::info!(shard = snapshot.id().0, "adding shard to search index");
                 for slot in read::used_slots(reader, slots, slots.first) {
                     self.watermark.history.add(slot);
                 }
                 self.is_dirty = true;
-                snapshot.clock().last_ms
+                (at, None)
             }
-            (Some(since), None) => {
-                self.index_conversations(reader, slots, since, runtime)?;
-                snapshot.clock().last_ms
-            }
+            (Some(_), None) => (at, Some(slots.first)),
             (Some(_), Some(last)) => {
                 let due = due.iter();
                 for due in due.filter(|due| slots.contains(due.conversation.slot())) {
@@ -435,10 +460,14 @@ impl Indexer {
                 for (conversation, first) in changed.filter(|(id, _)| slots.contains(id.slot())) {
                     self.index_new_entries(reader, conversation, *first, runtime)?;
                 }
-                // The snapshot may be much newer than the changes: the pass may be slow, or the
-                // replica may be catching up. Only the next pass reads those entries.
-                last.at
+                // The snapshot may be much newer than the changes: the cycle may be slow, or the
+                // replica may be catching up. Only the next cycle reads those entries.
+                (last.at, last.unread_from)
             }
+        };
+        let unread_from = match unread_from {
+            Some(first) => self.catch_up(snapshot, first, runtime)?,
+            None => None,
         };
 
         self.write_documents()?;
@@ -447,8 +476,40 @@ impl Indexer {
         let indexed = TimestampMs(complete_at.0.saturating_sub(REREAD_MS).max(0));
         let deferred = self.backlog.earliest_stored_at(slots);
         let through = deferred.map_or(indexed, |deferred| deferred.min(indexed));
-        self.watermark.set(slots, Some(through));
-        Ok(())
+        // A catch-up has read at least its first slot.
+        let last = unread_from.map_or(slots.last, |next| Slot(next.0 - 1));
+        self.watermark
+            .set(SlotRange { last, ..slots }, Some(through));
+        Ok(ShardPosition {
+            slots,
+            at,
+            unread_from,
+        })
+    }
+
+    /// Reads slots from their watermarks, at least `first`. Returns the first one that is left.
+    fn catch_up(
+        &mut self,
+        snapshot: &ShardSnapshot,
+        first: Slot,
+        runtime: &Handle,
+    ) -> anyhow::Result<Option<Slot>> {
+        let (began, last) = (Instant::now(), snapshot.slots().last);
+        for slot in read::used_slots(snapshot.reader(), SlotRange { first, last }, first) {
+            failpoint::hit_io("search.catch_up")?;
+            let only = SlotRange {
+                first: slot,
+                last: slot,
+            };
+            let since = self.watermark.of(only).unwrap_or_default();
+            self.index_conversations(snapshot.reader(), only, since, runtime)?;
+            if slot < last && !self.must_finish_catch_up && began.elapsed() > CATCH_UP_MAX {
+                // The new watermarks need a commit, also without documents.
+                self.is_dirty = true;
+                return Ok(Some(Slot(slot.0 + 1)));
+            }
+        }
+        Ok(None)
     }
 
     /// Reads the entries that are not older than `since`.

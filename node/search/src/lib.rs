@@ -353,7 +353,7 @@ impl Search {
         let closes = async move {
             let _ = closed.wait_for(|closed| *closed).await;
         };
-        // An ended indexer never takes the request. One whose pass fails drops it.
+        // An ended indexer never takes the request. One whose cycle fails drops it.
         let result = tokio::select! {
             result = result => result.ok(),
             () = closes => None,

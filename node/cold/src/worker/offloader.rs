@@ -6,7 +6,7 @@
 //! A conversation's *offload timer* is a record in its shard. It is due once the conversation may have
 //! messages that are old enough. The leader of a shard periodically takes the due timers, and collects the
 //! old messages of their conversations in a segment. [`ColdTier::upload_and_offload`] moves them there.
-//! A timer moves on only when its conversation has nothing left, so the next pass repeats what has failed.
+//! A timer moves on only when its conversation has nothing left, so the next cycle repeats what has failed.
 //!
 //! Owner of the state: a [`ShardProgress`] for each shard that this node leads.
 
@@ -28,9 +28,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use crate::ColdTier;
 use crate::upload::{GatheredRanges, OFFLOAD_LIMIT, SEGMENT_BYTES};
 
-/// After a pass with less data, a shard waits for `cold.batch_linger`, so that it has few segments.
+/// After a cycle with less data, a shard waits for `cold.batch_linger`, so that it has few segments.
 const SEGMENT_BYTES_MIN: usize = 8 << 20;
-/// Maximum number of timers in one pass through a shard. The next pass takes the others.
+/// Maximum number of timers in one cycle through a shard. The next cycle takes the others.
 const TIMERS_MAX: usize = 100_000;
 /// Maximum number of timers that are moved at the same time.
 const MOVES_CONCURRENT_MAX: usize = 64;
@@ -54,7 +54,7 @@ type DueTimer = (OffloadTimer, OffloadCriteria);
 /// What a leader remembers of its shard, only to save work.
 #[derive(Default)]
 struct ShardProgress {
-    /// When the last pass uploaded less than [`SEGMENT_BYTES_MIN`].
+    /// When the last cycle uploaded less than [`SEGMENT_BYTES_MIN`].
     lingers_since: Option<Instant>,
 }
 
@@ -145,7 +145,7 @@ impl Offloader {
 
         let router = &self.context.router;
 
-        // Each pass of this loop builds one segment. The lock keeps only one in memory on this
+        // Each turn of this loop builds one segment. The lock keeps only one in memory on this
         // node.
         // The position is the index of a timer, and the last collected entry of its conversation.
         let (mut position, mut total) = ((0, Seq(0)), 0);
@@ -182,7 +182,7 @@ impl Offloader {
             }
         }
 
-        // A pass that found nothing starts no wait, and neither does one that has left timers over.
+        // A cycle that found nothing starts no wait, and neither does one that has left timers over.
         Ok((1..SEGMENT_BYTES_MIN).contains(&total) && due.len() < TIMERS_MAX)
     }
 }

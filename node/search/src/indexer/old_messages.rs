@@ -4,7 +4,7 @@
 //! The *definition* says what the index stores beyond words. A *part* of it is one declared attribute, or the
 //! word forms of one language.
 //!
-//! Each pass of the indexer does a little, so new messages do not wait for all of it. The old
+//! Each cycle of the indexer does a little, so new messages do not wait for all of it. The old
 //! documents stay searchable until their replacements are committed.
 //!
 //! The work goes through the *slots*, which are hash values of conversation ids, then through their
@@ -29,8 +29,8 @@ use super::{Deferral, Indexer, PAGE_BYTES, PAGE_ENTRIES, RANGES_TOGETHER, RETRY_
 use crate::document::has_attribute;
 use crate::history::Round;
 
-/// Time after which a pass leaves the rest of the old messages to the next one.
-const PASS_MAX: Duration = Duration::from_millis(500);
+/// Time after which a cycle leaves the rest of the old messages to the next one.
+const CYCLE_MAX: Duration = Duration::from_millis(500);
 
 /// Why a slot is read.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +42,7 @@ enum Purpose {
 }
 
 impl Indexer {
-    /// Continues to read old messages. Returns whether the next pass should begin at once. If the cold
+    /// Continues to read old messages. Returns whether the next cycle should begin at once. If the cold
     /// tier fails, new messages do not wait.
     pub(super) fn index_old_messages(
         &mut self,
@@ -64,7 +64,7 @@ impl Indexer {
             coverage.finish(|slot| reindexed.contains(&slot));
         }
         match result {
-            // A `SearchError` is a failed write of the index, which must fail the pass and roll it
+            // A `SearchError` is a failed write of the index, which must fail the cycle and roll it
             // back. Other errors are failed reads.
             Err(error) if !error.is::<SearchError>() => {
                 let error = format!("{error:#}");
@@ -84,7 +84,7 @@ impl Indexer {
         reindexed: &mut BTreeSet<Slot>,
         runtime: &Handle,
     ) -> anyhow::Result<bool> {
-        let until = Instant::now() + PASS_MAX;
+        let until = Instant::now() + CYCLE_MAX;
         let mut snapshots = Vec::new();
 
         // Each turn reads one round of each slot.
@@ -129,16 +129,16 @@ impl Indexer {
     }
 
     /// A snapshot of the shard with a slot, which `taken` keeps for its other slots. `None` if the slot
-    /// must wait for a later pass.
+    /// must wait for a later cycle.
     fn snapshot_with<'a>(
         &self,
         slot: Slot,
         readers: &[ShardReader],
         taken: &'a mut Vec<ShardSnapshot>,
     ) -> anyhow::Result<Option<&'a ShardSnapshot>> {
-        // Only a shard whose new entries this pass has indexed is caught up.
+        // Only a shard whose new entries this cycle has indexed has a position.
         let has_slot = |reader: &&ShardReader| {
-            self.caught_up.contains_key(&reader.id()) && reader.slots().contains(slot)
+            self.positions.contains_key(&reader.id()) && reader.slots().contains(slot)
         };
         let Some(reader) = readers.iter().find(has_slot) else {
             return Ok(None);
