@@ -16,6 +16,7 @@ TEAM_USERS, TEXT_BYTES = 10, 100
 WORDS = [word for word in (ROOT / "clients/tools/bench/src/prose.txt").read_text().split() if word.isascii()]
 PAGE_MESSAGES = 50
 BUSY_USERS = 1000
+TOKEN_BYTES = 32
 # Each call in flight has a connection. At a rate, further calls wait, and their latency includes that.
 CONNECTIONS_MAX = 1000
 ANSWER_LIMIT_S = 30
@@ -31,7 +32,7 @@ def send(user):
         "client_message_id": random.randbytes(8).hex(),
         "content": {"text": " ".join(random.choices(WORDS, k=TEXT_BYTES // 4))[:TEXT_BYTES]},
     }
-    return user, "SendMessage", request, lambda response: response["seq"] > 1
+    return user, "Chat/SendMessage", request, lambda response: response["seq"] > 1
 
 
 def skewed_send(user):
@@ -42,7 +43,19 @@ def skewed_send(user):
 def old_page(user):
     """The oldest page of the user's group."""
     request = {"conversation_id": f"group-{user // TEAM_USERS}", "after_seq": 0, "page_size": PAGE_MESSAGES}
-    return user, "ListMessages", request, lambda response: len(response["messages"]) == PAGE_MESSAGES
+    return user, "Chat/ListMessages", request, lambda response: len(response["messages"]) == PAGE_MESSAGES
+
+
+def set_push_target(user):
+    """A phone whose notifications go to the application backend."""
+    request = {"device_id": "phone", "webhook_token": random.randbytes(TOKEN_BYTES).hex(), "unencrypted": True}
+    return user, "Chat/SetPushTarget", request, lambda _: True
+
+
+def erase(user):
+    """The call waits for up to 3 s until no answer has the user's data."""
+    request = {"user_id": f"user-{user}"}
+    return user, "Backend/EraseUser", request, lambda response: response["erasure"]["state"] == "ERASURE_STATE_HIDDEN"
 
 
 class Connection:
@@ -57,7 +70,7 @@ class Connection:
         user, method, request, self.check = call(user)
         self.due, self.received, body = due, b"", json.dumps(request)
         self.socket.sendall(
-            f"POST /carillon.v1.Chat/{method} HTTP/1.1\r\nhost: {self.address}\r\ncarillon-user: user-{user}\r\n"
+            f"POST /carillon.v1.{method} HTTP/1.1\r\nhost: {self.address}\r\ncarillon-user: user-{user}\r\n"
             f"content-type: application/json\r\ncontent-length: {len(body)}\r\n\r\n{body}".encode()
         )
 
@@ -91,10 +104,16 @@ def connections(address, count):
             connection.socket.close()
 
 
-def run(opened, users, call, rate, duration_s, in_flight):
-    """Makes calls as random users: at random times with this rate, or without one as fast as the node answers.
+def random_users(count):
+    while True:
+        yield random.randrange(count)
 
-    Latency counts from the intended time of a call. A failed call is not repeated.
+
+def run(opened, users, call, rate, duration_s, in_flight):
+    """Makes a call for each user: at random times with this rate, or without one as fast as the node answers.
+
+    The load ends with the users, or after its duration. Latency counts from the intended time of a call.
+    A failed call is not repeated.
     """
     latencies, failures, idle, busy = [], collections.Counter(), collections.deque(opened), set()
     due = time.monotonic()
@@ -104,9 +123,12 @@ def run(opened, users, call, rate, duration_s, in_flight):
             selector.register(connection.socket, selectors.EVENT_READ, connection)
         while (due < end or busy) and time.monotonic() < end + ANSWER_LIMIT_S:
             while due <= min(end, now := time.monotonic()) and len(busy) < in_flight:
+                if (user := next(users, None)) is None:
+                    due = end = now
+                    break
                 # In turns, so that the node closes none as idle.
                 busy.add(connection := idle.popleft())
-                connection.begin(call, random.randrange(users), due if rate else now)
+                connection.begin(call, user, due if rate else now)
                 due = due + random.expovariate(rate) if rate else now
             for key, _ in selector.select(due - now if due < end and len(busy) < in_flight else 1):
                 connection = key.data

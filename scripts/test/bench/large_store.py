@@ -3,6 +3,7 @@
 The step `fill` builds a store, which stays between runs. Each other step gets its own copy, outside the page cache.
 """
 
+import base64
 import contextlib
 import functools
 import json
@@ -10,6 +11,7 @@ import os
 import random
 import re
 import shutil
+import subprocess
 import tempfile
 import time
 from pathlib import Path
@@ -17,7 +19,7 @@ from pathlib import Path
 import large_load
 import servers
 from parts import CARILLON, Series
-from servers import CLIENT, PEER, WEB, BenchError
+from servers import CLIENT, HTTP, PEER, WEB, BenchError
 
 # The divisors of the number of users.
 SIZES = {"tenth": 10, "whole": 1}
@@ -31,10 +33,22 @@ STEADY_SHARE, STEADY_TTL_SHARE = 0.7, 1 / 60
 STEADY_CAPACITY_WINDOWS = 16
 OPERATION_LIMIT_S = 3600
 ERASED_USERS = 20
+# As in node/store/examples/fill.rs.
+HISTORY_DAYS = 60
+DAY_ERASURES, ERASURES_IN_FLIGHT = 1000, 4
+# The store with which the long load is compared, and the duration of its load and of its warm-up.
+EMPTY_USERS, EMPTY_S = large_load.BUSY_USERS, 30
 # A node is at rest below this number of cores.
 REST_CORES, REST_WINDOW_S, REST_LIMIT_S = 0.2, 0.5, 600
 # The rate limit of moves and backups. It is so high that the measurement shows the store, and not the limit.
 UNLIMITED_MB_PER_S = 1000
+# The counts of one call, with the beginnings of their metrics.
+CALL_COUNTS = {
+    "call_reads": "state_reads_total",
+    "call_misses": "state_cache_misses_total",
+    "call_writes": "state_writes_total",
+    "call_deletes": 'state_writes_total{kind="delete"}',
+}
 CGROUPS = Path("/sys/fs/cgroup")
 
 
@@ -92,8 +106,9 @@ def contents(store):
 class Node:
     """A cluster of one node, which ends with the stack."""
 
-    def __init__(self, stack, run, store=None, settings=""):
+    def __init__(self, stack, run, store=None, settings="", memory_mib=None):
         self.stack, self.run, self.options = stack, run, run.options
+        self.memory_mib = memory_mib or run.options.large_memory
         self.cluster = servers.new_cluster(stack, run.options, 1)
         self.directory, self.connections_min = self.cluster.directory, 0
         if store:
@@ -107,12 +122,18 @@ class Node:
         config, log = self.directory / f"{number}.toml", self.run.log.with_suffix(f".node{number}.log")
         config.write_text(servers.node_toml(self.cluster, number) + settings + "[search]\nenabled = false\n")
         log.unlink(missing_ok=True)
-        command = self.stack.enter_context(memory_limit(self.options.large_memory << 20))
+        command = self.stack.enter_context(memory_limit(self.memory_mib << 20))
         command += [self.options.binaries / "carillon-node", "--config", config, "--dev", servers.NEW_CLUSTER]
         process = servers.process(command, log, servers.ENVIRONMENT | servers.NODE_SETTINGS)
         self.cluster.servers[log] = self.stack.enter_context(process)
         self.cluster.wait_until(lambda: self.cluster.get(number, "/readyz"))
         return self.cluster.servers[log]
+
+    def save(self, store):
+        """Stops the node, and copies its store."""
+        self.process.terminate()
+        self.process.wait(servers.START_LIMIT_S)
+        copy_store(self.directory / "1", store)
 
     def admin(self, *words):
         command = [self.options.binaries / "carillon", "--endpoint", self.cluster.address(CLIENT, 1), "-o", "json"]
@@ -131,7 +152,7 @@ class Node:
         times = (process / "stat").read_text().rpartition(")")[2].split()[11:13]
         store = {name: value for name, value in self.metrics().items() if re.match(r"state_\w+_total", name)}
         return {
-            "read_bytes": int(re.search(r"read_bytes: (\d+)", (process / "io").read_text())[1]),
+            **{name: int(of) for name, of in re.findall(r"^(\w+_bytes): (\d+)", (process / "io").read_text(), re.M)},
             "seconds": time.monotonic(),
             "cpu_s": sum(map(int, times)) / os.sysconf("SC_CLK_TCK"),
             "generator_cpu_s": time.process_time(),
@@ -164,17 +185,19 @@ class Node:
         if pending := metrics["deliveries_pending"] + metrics["deliveries_in_buffers"]:
             raise BenchError(f"{pending:.0f} messages are not in their inboxes")
 
-    def load(self, call, rate, duration_s, drains=True, in_flight=large_load.CONNECTIONS_MAX):
+    def load(self, call, rate, duration_s, drains=True, in_flight=large_load.CONNECTIONS_MAX, users=None):
+        """Makes calls as random users, unless `users` lists them."""
+        users = iter(users or large_load.random_users(self.users))
         in_flight = min(in_flight, rate or in_flight)
         connections = large_load.connections(self.cluster.address(WEB, 1), max(in_flight, self.connections_min))
         with connections as opened, self.measuring() as report:
-            report |= large_load.run(opened, self.users, call, rate, duration_s, in_flight)
+            report |= large_load.run(opened, users, call, rate, duration_s, in_flight)
             report["undelivered"] = self.metrics()["deliveries_pending"]
             if drains:
                 self.cluster.wait_until(self.check_delivered, REST_LIMIT_S)
         report |= {"per_s": report["calls"] / report["seconds"], "call_us": report["cpu_s"] * 1e6 / report["calls"]}
-        if (deletes := report.get('state_writes_total{kind="delete"}')) is not None:
-            report["call_deletes"] = deletes / report["calls"]
+        for name, prefix in CALL_COUNTS.items():
+            report[name] = sum(value for key, value in report.items() if key.startswith(prefix)) / report["calls"]
         with self.run.log.open("a") as log:
             print(json.dumps(report), file=log)
         return report
@@ -191,18 +214,17 @@ def create_store(run, store):
         # The log will lack the filled records. Once it is purged, a new replica gets a snapshot.
         for shard in range(1, SHARDS + 1):
             node.admin("flush", shard)
-        node.process.terminate()
-        node.process.wait(servers.START_LIMIT_S)
-        copy_store(node.directory / "1", store)
+        node.save(store)
 
 
 def fill(run, size):
     """Continues to fill a store. The whole begins as a copy of the tenth, and they share the time limit."""
     options, began = run.options, time.monotonic()
     store, tenth = options.out / "large-store" / size, options.out / "large-store/tenth"
-    users, usable = options.large_users // SIZES[size], store / "usable"
+    users = options.large_users // SIZES[size] if size in SIZES else EMPTY_USERS
+    usable = store / "usable"
     if not store.exists():
-        if tenth.exists():
+        if size == "whole" and tenth.exists():
             copy_store(tenth, store)
         else:
             create_store(run, store)
@@ -246,10 +268,11 @@ def move(node):
 
 
 def backup(node):
-    (target := node.directory / "backups").mkdir()
+    (target := node.directory / "backups").mkdir(exist_ok=True)
+    before = bytes_in(target, "*")
     with node.measuring() as report:
         node.admin("backup", "create", "--store", target.as_uri(), "--rate", UNLIMITED_MB_PER_S)
-    return report | {"bytes": bytes_in(target, "*")}
+    return report | {"bytes": bytes_in(target, "*") - before}
 
 
 def erasure(node):
@@ -261,6 +284,50 @@ def erasure(node):
                 time.sleep(REST_WINDOW_S)
                 state = node.call("GetErasure", user_id=f"user-{user}")["erasure"]["state"]
     return {name: value / ERASED_USERS for name, value in report.items()}
+
+
+def day(node):
+    """The sends of a day, and then its erasures. A backup follows each."""
+    count = round(contents(node.directory / "1")["messages"] / HISTORY_DAYS)
+    report = {"first_backup": backup(node)}
+    for name, call, users, in_flight in (
+        ("sends", large_load.send, random.choices(range(node.users), k=count), CAPACITY_IN_FLIGHT[0]),
+        ("erasures", large_load.erase, random.sample(range(node.users), DAY_ERASURES), ERASURES_IN_FLIGHT),
+    ):
+        report[name] = node.load(call, None, OPERATION_LIMIT_S, in_flight=in_flight, users=users)
+        report[name]["backup_bytes"] = backup(node)["bytes"]
+    return report
+
+
+def devices(node):
+    """Like the paced sends, but each user has a push target, and some users are online."""
+    (secret := node.directory / "secret").write_text(f"whsec_{base64.b64encode(random.randbytes(32)).decode()}")
+    backend = node.cluster.address(HTTP, 2)
+    settings = f'[webhooks]\nurl = "http://{backend}"\nsecret_file = "{secret}"\nevents = ["notification_created"]\n'
+    # The devices send no heartbeats.
+    settings += '[push]\n[clients]\nheartbeat = "1h"\n'
+
+    # The ample memory only shortens the preparation.
+    node.save(store := node.directory / "store")
+    with contextlib.ExitStack() as stack:
+        node = Node(stack, node.run, store, settings, node.options.large_ample_memory)
+        shutil.rmtree(store)
+        call, users, in_flight = large_load.set_push_target, range(node.users), CAPACITY_IN_FLIGHT[0]
+        if failed := node.load(call, None, OPERATION_LIMIT_S, in_flight=in_flight, users=users)["failed"]:
+            raise BenchError(f"{failed} push targets were not set")
+        node.rest()
+        node.save(store)
+
+    with contextlib.ExitStack() as stack:
+        node = Node(stack, node.run, store, settings)
+        command = [Path(__file__).with_name("large_devices.py"), node.cluster.address(WEB, 1), backend, node.users]
+        with servers.process(command, node.run.log, stdout=subprocess.PIPE) as online:
+            if not (count := online.stdout.readline()):
+                raise BenchError(f"the devices did not connect:\n{servers.tail(node.run.log)}")
+            node.rest()
+            # A notification follows its message after some seconds.
+            node.load(large_load.send, SEND_RATE, node.options.duration)
+            return node.load(large_load.send, SEND_RATE, 2 * node.options.duration) | {"devices": int(count)}
 
 
 def steady_ttl_s(options):
@@ -282,21 +349,35 @@ def steady(node):
     return {"minutes": minutes, "inbox_ttl_s": ttl_s, "windows": windows, "thirds": thirds}
 
 
+def empty(node):
+    """The long load at its rate, on a store with only its busy users."""
+    rate = node.run.results.value("large-whole-steady", CARILLON, "thirds", 0, "rate")
+    if not rate:
+        raise BenchError("the rate is unknown; run the step steady first")
+    node.load(large_load.skewed_send, rate, EMPTY_S)
+    return node.load(large_load.skewed_send, rate, 2 * EMPTY_S, drains=False)
+
+
 def measure(run, size, step):
     if step is fill:
         return fill(run, size)
+    if step is empty:
+        fill(run, size := "empty")
     store = run.options.out / "large-store" / size
     if not (store / "usable").exists():
         raise BenchError(f"{store} is not filled; run the step fill first")
-    settings = f'[clients]\ninbox_ttl = "{steady_ttl_s(run.options)}s"\n' if step is steady else ""
+    settings = f'[clients]\ninbox_ttl = "{steady_ttl_s(run.options)}s"\n' if step in (steady, empty) else ""
+    memory_mib = run.options.large_ample_memory if step in AMPLE_STEPS else run.options.large_memory
     with contextlib.ExitStack() as stack:
-        node = Node(stack, run, store, settings)
+        node = Node(stack, run, store, settings, memory_mib)
         if step is not start:
             node.rest()
-        return step(node) | contents(store) | {"memory_mib": run.options.large_memory}
+        return step(node) | contents(store) | {"memory_mib": memory_mib}
 
 
-STEPS = {step.__name__: step for step in (fill, start, sends, pages, move, backup, erasure, steady)}
+# These steps have ample memory. They and `devices` take long, so they run only on the whole store.
+AMPLE_STEPS = (day, steady, empty)
+STEPS = {step.__name__: step for step in (fill, start, sends, pages, move, backup, erasure, devices, *AMPLE_STEPS)}
 
 
 def series(sizes=SIZES, steps=STEPS):
@@ -304,5 +385,5 @@ def series(sizes=SIZES, steps=STEPS):
         Series(f"large-{size}-{name}", (CARILLON,), functools.partial(measure, size=size, step=step), runs_once=True)
         for size in SIZES
         for name, step in STEPS.items()
-        if size in sizes and name in steps and (step is not steady or size == "whole")
+        if size in sizes and name in steps and (size == "whole" or step not in (devices, *AMPLE_STEPS))
     ]

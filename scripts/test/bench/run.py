@@ -103,6 +103,7 @@ def parse_options():
         add(option, type=names_of(names), default=names, metavar="NAMES", help=f"some of {','.join(names)}")
     add("--large-users", type=positive, default=1_000_000, metavar="N", help="each sends 20 messages (%(default)s)")
     add("--large-memory", type=positive, default=512, metavar="MIB", help="with the page cache (%(default)s)")
+    add("--large-ample-memory", type=positive, default=8192, metavar="MIB", help="of the long load (%(default)s)")
     add("--fill-minutes", type=positive, default=60, metavar="N", help="then the fill only compacts (%(default)s)")
     options = parser.parse_args()
     options.parts = [name for name in options.parts if name not in options.skip]
@@ -224,14 +225,16 @@ def publish_crowd(results):
     write_pages(results, CROWD_PAGES, {IMAGES / "crowd.svg": crowd_figures.plot(largest)})
 
 
-def publish_large(results):
+def publish_large(options, results):
     if not any(of["store_bytes"] > of["memory_mib"] << 20 for of in results.reports("large-whole-sends")):
         sys.exit(
             "error: cannot publish without sends to a store beyond the memory\n  do:  fill it further, and measure"
         )
     for size in large_store.SIZES:
         reports = [run["report"] for run in results.of(large_store.series([size])).runs]
-        if any(len({of[name] for of in reports if name in of}) > 1 for name in ("users", "memory_mib")):
+        users = {of["users"] for of in reports} - {large_store.EMPTY_USERS}
+        limits = {of["memory_mib"] for of in reports if "memory_mib" in of}
+        if len(users) > 1 or not limits <= {options.large_memory, options.large_ample_memory}:
             sys.exit(f"error: the steps of the {size} had different stores or limits\n  do:  run them again")
     write_pages(results, LARGE_PAGES, {})
 
@@ -292,7 +295,7 @@ def main():
     if options.publish and any(name in PARTS for name in options.parts):
         publish(others)
     if options.publish and LARGE in options.parts:
-        publish_large(large)
+        publish_large(options, large)
     if options.publish and CROWD in options.parts:
         publish_crowd(results)
 
