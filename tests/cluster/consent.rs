@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_auth::api_keys::Scope;
 use carillon_client::{Api, Client, ClientError, ConversationId, Event, proto as v1, text};
-use carillon_core::contacts::consent::RECENT_GROUPS_MAX;
+use carillon_core::contacts::consent::{RECENT_GROUPS_MAX, RECENT_MENTIONS_MAX};
 use carillon_tests::harness::{Cluster, ClusterCredentials, ClusterOptions};
 use carillon_tests::{eventually, rpc};
 use futures_util::future::try_join_all;
@@ -82,14 +82,16 @@ async fn budget_consent_and_reserved_ids_bind_users_but_not_backends() -> Result
         .await?;
     assert_eq!(rejected(stream.send(to("ed"), text("hello")).await)?, spent);
 
-    // A mention in a post or a comment reaches a stranger, too. The post's author is free.
+    // A mention in a post or a comment does not fail with the budget. It only reaches no stranger.
     let mention = |user: &str| v1::Content {
         mentioned_user_ids: vec![user.to_owned()],
         ..rpc::text("look")
     };
     let send = |to: &str, user: &str| rpc::send_request(to, user, mention(user));
-    assert_eq!(rejected(ann.call(send("posts:ann", "ed")).await)?, spent);
-    ann.call(send("posts:ann", "cy")).await?;
+    ann.call(send("posts:ann", "ed")).await?;
+    let post = ann.call(send("posts:ann", "cy")).await?.seq;
+    let cy = client("cy", secured.token("cy")?).api()?;
+    until_listed(&cy, &rpc::thread_id("posts:ann", post)).await?;
     let hal = client("hal", secured.token("hal")?).api()?;
     let thread = rpc::thread_id("posts:hal", hal.call(send("posts:hal", "hal")).await?.seq);
     hal.call(v1::UpdateConversationRequest {
@@ -97,8 +99,11 @@ async fn budget_consent_and_reserved_ids_bind_users_but_not_backends() -> Result
         update: Some(rpc::open_replies()),
     })
     .await?;
-    assert_eq!(rejected(ann.call(send(&thread, "ed")).await)?, spent);
+    ann.call(send(&thread, "ed")).await?;
     ann.call(send(&thread, "hal")).await?;
+    until_listed(&hal, &thread).await?;
+    let ed = client("ed", secured.token("ed")?).api()?;
+    assert_eq!(ed.list_conversations(0, "").await?.conversations, []);
 
     // Each person counts once, and an answer is free.
     stream.send(to("u0"), text("hello")).await?;
@@ -111,12 +116,10 @@ async fn budget_consent_and_reserved_ids_bind_users_but_not_backends() -> Result
         can_add: v1::Who::Nobody.into(),
         ..Default::default()
     };
-    client("ed", secured.token("ed")?)
-        .api()?
-        .call(v1::UpdateSettingsRequest {
-            update: Some(closed),
-        })
-        .await?;
+    ed.call(v1::UpdateSettingsRequest {
+        update: Some(closed),
+    })
+    .await?;
     for _group in 0..RECENT_GROUPS_MAX {
         bob.create_group(None, "", &["ed"]).await?;
     }
@@ -268,7 +271,7 @@ const CLOSED_APP: &str = r#"
 [clients]
 message_change_window = "1ms"
 reserved_attributes = ["status"]
-reserved_kinds = ["direct", "posts"]
+reserved_kinds = ["direct", "posts", "thread"]
 reserved_calls = ["CreateConversation", "GetPresence", "MarkRead"]
 "#;
 
@@ -310,7 +313,11 @@ async fn users_of_closed_app_use_only_what_backend_has_begun() -> Result<()> {
         info.reserved_calls,
         ["CreateConversation", "GetPresence", "MarkRead"]
     );
-    let kinds = [v1::ConversationKind::Direct, v1::ConversationKind::Posts];
+    let kinds = [
+        v1::ConversationKind::Direct,
+        v1::ConversationKind::Posts,
+        v1::ConversationKind::Thread,
+    ];
     assert_eq!(info.reserved_kinds, kinds.map(i32::from));
     assert_eq!(info.reserved_attributes, ["status"]);
 
@@ -350,6 +357,8 @@ async fn users_of_closed_app_use_only_what_backend_has_begun() -> Result<()> {
     seller.send(posts(), text("sale")).await?;
     buyer.call(follow()).await?;
 
+    only_backend_replies(&stream, &backend, early).await?;
+
     // Pieces and Markdown are reserved in each app, because filters cannot check them.
     let piece = v1::SendPartialMessageRequest {
         conversation_id: "order".to_owned(),
@@ -385,6 +394,27 @@ async fn users_of_closed_app_use_only_what_backend_has_begun() -> Result<()> {
     let forged = stream.send("order", with_attribute("status")).await;
     assert_eq!(rejected(forged)?, "NOT_ALLOWED");
     only_backend_sets_status(&seller, &backend).await
+}
+
+/// Unlike the other reserved kinds, a thread stays closed after the backend has begun it.
+async fn only_backend_replies(user: &Client, backend: &Api, root: u64) -> Result<()> {
+    let thread = rpc::thread_id("order", root);
+    for _round in 0..2 {
+        let later = v1::ScheduleMessageRequest {
+            conversation_id: thread.clone(),
+            client_message_id: "reply".to_owned(),
+            content: Some(text("hello")),
+            ..Default::default()
+        };
+        let reasons = [
+            rejected(user.api().send(thread.as_str(), text("hello")).await)?,
+            rejected(user.send(thread.as_str(), text("hello")).await)?,
+            rejected(user.api().call(later).await)?,
+        ];
+        assert_eq!(reasons, ["NOT_A_GROUP"; 3]);
+        backend.send(thread.as_str(), text("welcome")).await?;
+    }
+    Ok(())
 }
 
 fn with_attribute(name: &str) -> v1::Content {
@@ -575,5 +605,68 @@ async fn strangers_only_invite_and_stored_bytes_are_limited_by_default() -> Resu
         ..Default::default()
     };
     ann.call(leave).await?;
+    Ok(())
+}
+
+/// The number of unread mentions of a user in a thread, once the user's row has the reply `last`.
+async fn mentions_in(user: &Api, thread: &str, last: u64) -> Result<u32> {
+    eventually(DELIVERY_LIMIT, async || {
+        let rows = user.list_conversations(0, "").await?.conversations;
+        let row = rows.into_iter().find(|row| row.conversation_id == thread);
+        let state = row.and_then(|row| row.state).context("no row")?;
+        ensure!(state.last_seq >= last, "{state:?}");
+        Ok(state.mentions)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn mentions_in_a_channel_reach_strangers_only_within_the_budget() -> Result<()> {
+    let cluster = Cluster::start(ClusterOptions {
+        nodes: 1,
+        shards: 2,
+        replication_factor: 1,
+        extra_config: format!("\n[clients]\nnew_contacts_per_day = {BUDGET}\n"),
+        ..ClusterOptions::default()
+    })
+    .await?;
+    let client = |user: &str| Client::builder(cluster.client_addresses()).user(user);
+    let key = carillon_client::Credentials::default()
+        .loopback()
+        .token("carillon_development");
+    let (backend, eve) = (client("ann").credentials(key).api()?, client("eve").api()?);
+    let strangers = Vec::from_iter((0..2 * BUDGET).map(|number| format!("u{number}")));
+    let create = v1::CreateConversationRequest {
+        conversation_id: "news".to_owned(),
+        request_id: "news".to_owned(),
+        kind: v1::ConversationKind::Channel.into(),
+        member_ids: [&strangers[..], &["eve".to_owned()]].concat(),
+        update: Some(rpc::open_replies()),
+        ..Default::default()
+    };
+    backend.call(create).await?;
+    let thread = rpc::thread_id("news", backend.send("news", text("news")).await?.seq);
+    let mention = |users: &[String]| v1::Content {
+        mentioned_user_ids: users.to_vec(),
+        ..text("look")
+    };
+
+    // The backend's mention needs no budget, and arrives after Eve's.
+    eve.send(thread.as_str(), mention(&strangers)).await?;
+    let last = backend.send(thread.as_str(), mention(&strangers)).await?;
+    for (number, user) in strangers.iter().enumerate() {
+        let mentions = mentions_in(&client(user).api()?, &thread, last.seq).await?;
+        assert_eq!(mentions, 1 + u32::from(number < BUDGET), "{user}");
+    }
+
+    // A stranger costs budget only once, so the mentions of one user have their own limit.
+    let first = &strangers[..1];
+    for _comment in 0..RECENT_MENTIONS_MAX + 2 {
+        eve.send(thread.as_str(), mention(first)).await?;
+    }
+    let last = backend.send(thread.as_str(), mention(first)).await?;
+    let mentions = mentions_in(&client("u0").api()?, &thread, last.seq).await?;
+    let of_backend = 2;
+    assert_eq!(mentions, RECENT_MENTIONS_MAX + of_backend);
     Ok(())
 }

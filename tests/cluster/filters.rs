@@ -15,6 +15,7 @@ use crate::notifications::figures;
 use crate::tiers::api;
 
 const GROUP: &str = "team";
+const NOTES: &str = "direct:eve,eve";
 /// Time limit until all nodes apply a change, and until a report exists.
 const ARRIVE_LIMIT: Duration = Duration::from_secs(30);
 /// Number of reports that filters create about one user in a day.
@@ -235,13 +236,85 @@ async fn check_reports(cluster: &Cluster, eve: &Api, seq: u64) -> Result<()> {
         let reports = moderator.call(request).await?.reports;
         let about = |user: &str| reports.iter().filter(|one| one.user_id == user).count();
         let (of_eve, of_bob) = (about("eve"), about("bob"));
+        // One further report says that Eve has more matches.
         ensure!(
-            (2..=REPORTS_PER_DAY).contains(&of_eve) && of_bob == 1,
+            (2..=REPORTS_PER_DAY + 1).contains(&of_eve) && of_bob == 1,
             "{of_eve} reports about eve, {of_bob} about bob"
         );
         Ok(())
     })
     .await
+}
+
+/// Waits until the open reports are this many of Eve's notes, of the group, and of Eve herself.
+async fn until_reported(
+    moderator: &BackendClient,
+    expected: [usize; 3],
+) -> Result<Vec<v1::Report>> {
+    eventually(ARRIVE_LIMIT, async || {
+        let (mut request, mut reports) = (v1::ListReportsRequest::default(), Vec::new());
+        loop {
+            let page = moderator.call(request.clone()).await?;
+            reports.extend(page.reports);
+            request.page_token = page.next_page_token;
+            if request.page_token.is_empty() {
+                break;
+            }
+        }
+        let count = |id: &str| {
+            reports
+                .iter()
+                .filter(|one| one.conversation_id == id)
+                .count()
+        };
+        let counts = [NOTES, GROUP, ""].map(count);
+        ensure!(counts == expected, "{counts:?} instead of {expected:?}");
+        Ok(reports)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn notes_use_up_no_reports_and_one_report_tells_of_further_matches() -> Result<()> {
+    let cluster = Cluster::start(ClusterOptions {
+        nodes: 1,
+        shards: 1,
+        replication_factor: 1,
+        ..ClusterOptions::default()
+    })
+    .await?;
+    add(&cluster, vec![word("casino", Action::Report)], "casino").await?;
+    let (moderator, eve) = (
+        moderator(&cluster.client_addresses())?,
+        api(&cluster, "eve")?,
+    );
+    eve.create_group(Some(GROUP.into()), GROUP, &["bob"])
+        .await?;
+    for _note in 0..REPORTS_PER_DAY + 5 {
+        eve.send(NOTES, text("casino")).await?;
+    }
+    until_reported(&moderator, [REPORTS_PER_DAY, 0, 0]).await?;
+    for _message in 0..REPORTS_PER_DAY {
+        eve.send(GROUP, text("casino")).await?;
+    }
+    until_reported(&moderator, [REPORTS_PER_DAY, REPORTS_PER_DAY, 0]).await?;
+
+    for _message in 0..5 {
+        eve.send(GROUP, text("casino")).await?;
+    }
+    // The report of Bob's message begins after those of Eve's.
+    api(&cluster, "bob")?.send(GROUP, text("casino")).await?;
+    let reports = until_reported(&moderator, [REPORTS_PER_DAY, REPORTS_PER_DAY + 1, 1]).await?;
+    let further = reports.iter().find(|one| one.conversation_id.is_empty());
+    let further = further.context("no report of the user")?;
+    let [statement] = &further.statements[..] else {
+        anyhow::bail!("the report must have one statement: {further:?}");
+    };
+    ensure!(
+        further.user_id == "eve" && statement.comment.contains("over 20 texts"),
+        "{further:?}"
+    );
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

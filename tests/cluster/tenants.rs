@@ -1,5 +1,7 @@
 //! Tenants: Eve of `evil` reaches nothing of `acme`, and no node or restore changes the separator.
 
+mod management;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

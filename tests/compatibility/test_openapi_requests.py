@@ -70,6 +70,8 @@ INEXPRESSIBLE = [
     "an attribute name is empty|the attribute (lacks its name|has a name that)|attribute_name_bytes_max is",
     # The time of the call.
     "schedule_ahead_ms_max is",
+    # The separator of the cluster.
+    "the name of the tenant is invalid",
     # The tables of IDNA.
     "is not a domain",
 ]
@@ -123,15 +125,17 @@ def is_allowed(call: str, request: dict) -> bool:
 class Api:
     """Calls a node, and checks that each response fits the description."""
 
-    def __init__(self, cluster: Cluster, session: requests.Session) -> None:
+    def __init__(self, cluster: Cluster, with_tenants: Cluster, session: requests.Session) -> None:
         self.address, self.session = cluster.nodes[0].web, session
+        self.address_of_tenants = with_tenants.nodes[0].web
 
     def call(self, call: str, request: dict, user: str = "alice", timeout_ms: int = 10_000) -> tuple[str, dict]:
         """Returns the gRPC code and the body of the response."""
         headers = {"connect-timeout-ms": str(timeout_ms)}
         if operation(call)["tags"] == ["Chat"]:
             headers["carillon-user"] = user
-        url = f"http://{self.address}{PATHS[call]}"
+        address = self.address_of_tenants if "Tenant" in call else self.address
+        url = f"http://{address}{PATHS[call]}"
         answer = self.session.post(url, json=request, headers=headers, timeout=WAIT_SECONDS_MAX)
         body = answer.json()
         validator(schema_name(operation(call)["responses"]["200"]) if answer.ok else "Error").validate(body)
@@ -151,9 +155,10 @@ def cluster(tmp_path) -> Iterator[Cluster]:
 
 @pytest.fixture
 def api(cluster) -> Iterator[Api]:
-    with requests.Session() as session:
+    # The line continues the section [cluster].
+    with Cluster(nodes=1, shards=1, extra='tenant_separator = "_"\n') as with_tenants, requests.Session() as session:
         session.trust_env = False
-        yield Api(cluster, session)
+        yield Api(cluster, with_tenants, session)
 
 
 def examples() -> Iterator[tuple[str, dict, dict]]:

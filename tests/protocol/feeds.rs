@@ -7,12 +7,14 @@ use carillon_client::{BackendClient, Credentials};
 use carillon_proto::limits::PAGE_BYTES_MAX;
 use carillon_proto::v1::attachment::Kind;
 use carillon_proto::v1::client_frame::Frame as FromClient;
+use carillon_proto::v1::system_message::Change;
 use carillon_proto::v1::{self, server_frame::Frame};
 use carillon_tests::session::Session;
 use carillon_tests::{eventually, rpc};
 use tonic::{Code, Status};
 
-use crate::fixtures::{Cast, body, deleted_as, mentioning, newest, reactions};
+use crate::fixtures::{Cast, body, change, deleted_as, mentioning, newest, reactions, state};
+use crate::threads::conversation;
 
 /// Posts of different authors are ordered by the cluster times of their leaders, which differ by less.
 const CLOCKS_APART_MAX: Duration = Duration::from_millis(20);
@@ -296,7 +298,7 @@ async fn feed_page_leaves_out_the_messages_that_the_client_has() -> Result<()> {
 }
 
 /// A post that has only a repost, or also a text.
-fn repost(text: &str, conversation_id: &str, seq: u64) -> v1::Content {
+pub fn repost(text: &str, conversation_id: &str, seq: u64) -> v1::Content {
     let repost = v1::Repost {
         conversation_id: conversation_id.to_owned(),
         seq,
@@ -311,7 +313,7 @@ fn repost(text: &str, conversation_id: &str, seq: u64) -> v1::Content {
     }
 }
 
-fn original(message: &v1::Message) -> Option<&v1::Message> {
+pub fn original(message: &v1::Message) -> Option<&v1::Message> {
     match &message.content()?.attachments.first()?.kind {
         Some(Kind::Repost(repost)) => repost.original.as_deref(),
         _ => None,
@@ -666,6 +668,129 @@ async fn deletion_by_sender_reaches_comments_and_likes_of_a_stranger() -> Result
             }
         }
         assert_eq!((messages, likes), (1, 1), "{request:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn mention_in_a_post_reaches_only_users_who_accept_a_direct_message() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [eve, vic, ann] = ["eve", "vic", "ann"].map(|name| cast.id(name));
+    cast.set(&vic, |all| all.can_message = v1::Who::Nobody.into())
+        .await?;
+    let mut content = mentioning(&vic);
+    content.mentioned_user_ids.push(ann.clone());
+    for _post in 0..3 {
+        let seq = cast.share(&eve, content.clone()).await?;
+        cast.delivered(&ann, &rpc::thread_id(&posts(&eve), seq), 1)
+            .await?;
+    }
+
+    // Vic begins a conversation, so Eve's direct messages reach him from now on.
+    cast.say(&vic, &rpc::direct_id(&vic, &eve), "m", "hello")
+        .await?;
+    let thread = rpc::thread_id(&posts(&eve), cast.share(&eve, content).await?);
+    cast.delivered(&vic, &thread, 1).await?;
+    let list = cast.rows(&vic).await?;
+    let ids = list.conversations.iter().map(|row| &row.conversation_id);
+    let threads = Vec::from_iter(ids.filter(|id| id.starts_with("thread:")));
+    assert_eq!((threads, list.badge), (vec![&thread], 1));
+    Ok(())
+}
+
+#[tokio::test]
+async fn mention_in_a_post_counts_as_a_mention_until_it_is_read() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (ann, bob, _) = cast.pair();
+    let only_mentions = v1::NotificationSetting {
+        level: v1::NotificationLevel::Mentions.into(),
+        until_ms: 0,
+    };
+    cast.set(&bob, |all| all.notifications = Some(only_mentions))
+        .await?;
+    let thread = rpc::thread_id(&posts(&ann), cast.share(&ann, mentioning(&bob)).await?);
+    let entry = cast.delivered(&bob, &thread, 1).await?;
+    assert!(
+        matches!(change(&entry), Some(Change::UsersMentioned(by)) if by.actor_id == ann),
+        "{entry:?}"
+    );
+    assert_eq!(conversation(&cast, &ann, &thread).await?.member_count, 0);
+
+    let shown = async || {
+        let row = cast.row(&bob, &thread).await?;
+        let badge = cast.rows(&bob).await?.badge;
+        anyhow::Ok((state(&row).mentions, state(&row).marked_unread, badge))
+    };
+    assert_eq!(shown().await?, (1, true, 1));
+    cast.read(&bob, &thread, entry.seq, false).await?;
+    assert_eq!(shown().await?, (0, false, 0));
+    Ok(())
+}
+
+#[tokio::test]
+async fn sends_of_a_stream_keep_their_order_when_some_mention_users() -> Result<()> {
+    const SENDS: usize = 30;
+    let cast = Cast::new().await?;
+    let (ann, bob, _) = cast.pair();
+    let channel = cast.channel("news", &ann).await?;
+    let root = cast.say(&ann, &channel, "root", "root").await?.seq;
+    let (mut phone, _) = cast.open(2, &ann, "phone").await?;
+    let texts = Vec::from_iter((0..SENDS).map(|number| number.to_string()));
+    for id in [posts(&ann), rpc::thread_id(&channel, root), channel] {
+        let mut requests = Vec::new();
+        for (number, text) in texts.iter().enumerate() {
+            // Some mentions follow each other, and some follow a plain message.
+            let mut content = rpc::text(text);
+            if number % 5 >= 3 {
+                content.mentioned_user_ids.push(bob.clone());
+            }
+            requests.push(phone.send(&id, text, content).await?);
+        }
+        let mut seqs = Vec::new();
+        for request in requests {
+            seqs.push(phone.sent(request).await?.seq);
+        }
+        assert!(seqs.is_sorted(), "{seqs:?} in {id}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn follows_under_a_shadow_block_succeed_and_add_no_entry() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [vic, eve] = ["vic", "eve"].map(|name| cast.id(name));
+    let last_seq = cast.publish(&vic, "first").await?;
+    cast.shadow_block(&vic, &eve).await?;
+    let following = async || {
+        let request = rpc::as_user(&eve, v1::ListFollowingRequest::default());
+        let answer = cast.client(3).list_following(request).await?;
+        anyhow::Ok(answer.into_inner().user_ids)
+    };
+    for _round in 0..3 {
+        let followed = cast.follow(&eve, &vic).await?;
+        assert_eq!(followed.state(), v1::FollowState::Following);
+        assert_eq!(following().await?, [vic.as_str()]);
+        let user_id = vic.clone();
+        let request = rpc::as_user(&eve, v1::UnfollowRequest { user_id });
+        cast.client(1).unfollow(request).await?;
+        assert!(following().await?.is_empty());
+    }
+    let shown = conversation(&cast, &vic, &posts(&vic)).await?;
+    assert_eq!(shown.last_seq, last_seq);
+    Ok(())
+}
+
+#[tokio::test]
+async fn feed_with_inbox_has_no_replies() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (ann, bob, direct) = cast.pair();
+    let root = cast.say(&ann, &direct, "m", "root").await?.seq;
+    let thread = rpc::thread_id(&direct, root);
+    let reply = cast.say(&bob, &thread, "m", "reply").await?.seq;
+    cast.delivered(&ann, &direct, root).await?;
+    cast.delivered(&ann, &thread, reply).await?;
+    for page_size in [1, 50] {
+        assert_eq!(cast.feed(&ann, page_size, true).await?, ["root"]);
     }
     Ok(())
 }

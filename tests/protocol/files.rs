@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use carillon_client::{Api, BackendClient, Client, Credentials};
 use carillon_proto::json::from_value;
 use carillon_proto::v1::{self, ConversationKind};
@@ -175,4 +175,30 @@ async fn failed_scheduled_forward_gives_no_access() -> Result<()> {
         Ok(())
     })
     .await
+}
+
+#[tokio::test]
+async fn file_shows_the_name_under_which_it_is_saved() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (eve, vic, direct) = cast.pair();
+    let url = cast.upload(&eve).await?;
+    let named = |name: &str| {
+        from_value(json!({"attachments": [{"file": {"media": {"url": url, "name": name}}}]}))
+    };
+    let notes = rpc::direct_id(&eve, &eve);
+    cast.post(&eve, &notes, "m", named("invoice.exe")?).await?;
+    let seq = cast.post(&eve, &direct, "m", named("invoice.pdf")?).await?;
+    let shown = cast.message(&vic, &direct, seq).await?;
+    assert_eq!(shown.content(), Some(&named("invoice.exe")?));
+
+    let urls = vec![url.clone()];
+    let signed = api(&cast, &vic)?
+        .call(v1::GetMediaUrlsRequest { urls })
+        .await?;
+    let browser = reqwest::Client::builder().no_proxy().build()?;
+    let file = browser.get(&signed.urls[0]).send().await?;
+    let saved_as = file.headers().get("content-disposition");
+    let saved_as = saved_as.context("the file has no name")?.to_str()?;
+    assert!(saved_as.contains("invoice.exe"), "{saved_as}");
+    Ok(())
 }

@@ -133,6 +133,7 @@ const WITHOUT_CASE: &str = "
     DeleteMessage DeleteConversation HideMessages RevokeTokens CreateReport ResolveReport
     AssignSupportConversation CloseSupportConversation RateSupportConversation
     ImportMessages ImportAnnotations SendNotification DeleteDeadLetters RetryDeadLetters
+    UpdateTenant EraseTenant
     CreateUpload DeleteMedia ReadMedia ReadMessages TestFilters TestPushTargets TestWebhook";
 
 const TEAM: &str = r#"ann GetConversation {"conversation_id":"team$"}"#;

@@ -4,6 +4,7 @@
 #![expect(clippy::too_many_lines, reason = "a scenario reads from top to bottom")]
 
 mod access;
+mod addressed;
 mod admin;
 mod annotations;
 mod calls;
@@ -36,6 +37,7 @@ mod partials;
 mod per_user_state;
 mod presence;
 mod push_requests;
+mod reach;
 mod read_marks;
 mod recent_errors;
 mod restrictions;

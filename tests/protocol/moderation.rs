@@ -1,12 +1,20 @@
 //! Users report, and moderators decide on reports, read messages and delete them.
 
-use anyhow::{Context as _, Result};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
 use carillon_client::{BackendClient, ClientError, Credentials};
+use carillon_proto::json::from_value;
 use carillon_proto::v1::read_messages_request::Start;
 use carillon_proto::v1::{self, deletion};
-use carillon_tests::rpc;
+use carillon_tests::{eventually, rpc};
+use serde_json::json;
 
+use crate::feeds::{original, posts, repost};
 use crate::fixtures::{Cast, body, deleted_as, seqs};
+
+/// Time limit until an erasure has reached the reports.
+const ERASURE_LIMIT: Duration = Duration::from_secs(30);
 
 fn moderation(cast: &Cast) -> Result<BackendClient> {
     let endpoints = [cast.address(3).to_owned()];
@@ -161,5 +169,136 @@ async fn moderator_reads_with_a_reason_and_deletes_in_direct_conversation() -> R
         let expected = (message.seq == 2).then_some(deletion::Reason::Moderator);
         assert_eq!(deleted_as(&message), expected, "{message:?}");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn muted_owner_and_admin_can_only_remove_delete_and_leave() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [ann, bob, cy, dan] = ["ann", "bob", "cy", "dan"].map(|name| cast.id(name));
+    let group = cast.group("team", &ann, &[&bob, &cy, &dan]).await?;
+    let (moderation, mut chat) = (moderation(&cast)?, cast.chat(1)?);
+    macro_rules! call {
+        ($user:expr, $method:ident, $request:tt) => {{
+            let mut request = json!($request);
+            request["conversation_id"] = json!(group);
+            let answer = chat
+                .$method(rpc::as_user($user, from_value(request)?))
+                .await;
+            answer
+                .map(drop)
+                .map_err(|status| rpc::error_summary(&status).reason)
+        }};
+    }
+    let promoted = call!(&ann, update_member, {"member_id": bob, "role": "MEMBER_ROLE_ADMIN"});
+    assert_eq!(promoted, Ok(()));
+    let spam = cast.say(&cy, &group, "m", "spam").await?.seq;
+    for user in [&ann, &bob] {
+        let mute = json!({"member_id": user, "mute_seconds": 3_600});
+        let request: v1::ModerateGroupRequest =
+            from_value(json!({"conversation_id": group, "mute": mute}))?;
+        moderation.call(request).await?;
+    }
+
+    let muted = Err("MUTED".to_owned());
+    for user in [&ann, &bob] {
+        let outcomes = [
+            call!(user, update_conversation, {"update": {"announcement": "Listen"}}),
+            call!(user, update_conversation, {"update": {"slow_mode_s": 30}}),
+            call!(user, update_member, {"member_id": cy, "mute_seconds": 60}),
+            call!(user, add_members, {"member_ids": [cast.id("eve")]}),
+            call!(user, create_invite_code, {}),
+        ];
+        let is_muted = outcomes.iter().all(|outcome| *outcome == muted);
+        assert!(is_muted, "{user}: {outcomes:?}");
+    }
+    let promoted = call!(&ann, update_member, {"member_id": cy, "role": "MEMBER_ROLE_ADMIN"});
+    assert_eq!(promoted, muted);
+
+    cast.delete(&bob, &group, spam).await?;
+    cast.remove(&bob, &group, &cy).await?;
+    cast.remove(&ann, &group, &dan).await?;
+    cast.remove(&bob, &group, &bob).await?;
+    assert_eq!(call!(&ann, delete_conversation, {}), Ok(()));
+    Ok(())
+}
+
+/// The only open report of a conversation.
+async fn report_of(moderation: &BackendClient, conversation: &str) -> Result<v1::Report> {
+    let request = v1::ListReportsRequest {
+        conversation_id: conversation.to_owned(),
+        ..Default::default()
+    };
+    let mut reports = moderation.call(request).await?.reports;
+    ensure!(reports.len() == 1, "{reports:?}");
+    reports.pop().context("no report")
+}
+
+/// Erases a user, and waits until the report of a conversation no longer has their text.
+async fn check_erased(cast: &Cast, user: &str, conversation: &str, text: &str) -> Result<()> {
+    let (moderation, user_id) = (moderation(cast)?, user.to_owned());
+    moderation.call(v1::EraseUserRequest { user_id }).await?;
+    eventually(ERASURE_LIMIT, async || {
+        let report = format!("{:?}", report_of(&moderation, conversation).await?);
+        ensure!(!report.contains(text), "{report}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn report_of_a_group_keeps_its_texts_until_their_author_is_erased() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (moderation, (eve, bob, _)) = (moderation(&cast)?, cast.pair());
+    let group = cast.group("team", &eve, &[&bob]).await?;
+    let insults = json!({
+        "name": "insult 1", "announcement": "insult 2", "attributes": {"topic": "insult 3"},
+        "avatar_url": "https://example.com/insult.png",
+    });
+    cast.update(&eve, &group, from_value(insults.clone())?)
+        .await?;
+    let report = v1::CreateReportRequest {
+        request_id: "r".to_owned(),
+        conversation_id: group.clone(),
+        reason: v1::ReportReason::Hate.into(),
+        ..Default::default()
+    };
+    let report = rpc::as_user(&bob, report);
+    cast.client(1).create_report(report).await?;
+
+    let harmless = json!({"name": "Kittens", "announcement": "", "avatar_url": ""});
+    cast.update(&eve, &group, from_value(harmless)?).await?;
+    let copy = report_of(&moderation, &group).await?.group;
+    assert_eq!(copy, Some(from_value(insults)?));
+    check_erased(&cast, &eve, &group, "insult").await
+}
+
+#[tokio::test]
+async fn report_of_a_repost_keeps_the_original_until_its_author_is_erased() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [eve, bob, cy] = ["eve", "bob", "cy"].map(|name| cast.id(name));
+    let (of_eve, of_bob) = (posts(&eve), posts(&bob));
+    let first = cast.say(&eve, &of_eve, "p", "insult").await?.seq;
+    let content = repost("so true", &of_eve, first);
+    let seq = cast.post(&bob, &of_bob, "p", content).await?;
+    let report = v1::CreateReportRequest {
+        request_id: "r".to_owned(),
+        conversation_id: of_bob.clone(),
+        seqs: vec![seq],
+        user_id: bob.clone(),
+        reason: v1::ReportReason::Hate.into(),
+        ..Default::default()
+    };
+    let report = rpc::as_user(&cy, report);
+    cast.client(1).create_report(report).await?;
+
+    cast.delete(&eve, &of_eve, first).await?;
+    let report = report_of(&moderation(&cast)?, &of_bob).await?;
+    let copy = report.messages.first().and_then(|one| one.message.as_ref());
+    let shown = copy.and_then(original).context("no original")?;
+    assert_eq!((&shown.sender_id, body(shown)), (&eve, "insult"));
+    check_erased(&cast, &eve, &of_bob, "insult").await?;
+    let report = report_of(&moderation(&cast)?, &of_bob).await?;
+    assert!(format!("{report:?}").contains("so true"), "{report:?}");
     Ok(())
 }

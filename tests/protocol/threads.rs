@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::{BackendClient, Credentials};
-use carillon_proto::v1::{self, NotificationLevel, server_frame::Frame};
+use carillon_proto::v1::list_conversations_request::Which;
+use carillon_proto::v1::{self, ConversationFilter, NotificationLevel, server_frame::Frame};
 use carillon_tests::eventually;
 use carillon_tests::rpc::{self, thread_id};
 use carillon_tests::session::Session;
 use tonic::Status;
 
 use crate::feeds::posts;
-use crate::fixtures::{Cast, body, mentioning, newest, state};
+use crate::fixtures::{Cast, body, mentioning, newest, row_ids, state};
 use crate::frames::{Watcher, queued, watch};
 
 /// Time limit for a delivery, and for the timer that removes a user from threads.
@@ -134,7 +135,7 @@ async fn wait_left(cast: &Cast, user: &str, thread: &str) -> Result<()> {
     .await
 }
 
-async fn conversation(cast: &Cast, user: &str, id: &str) -> Result<v1::Conversation> {
+pub async fn conversation(cast: &Cast, user: &str, id: &str) -> Result<v1::Conversation> {
     let conversation_id = id.to_owned();
     let request = rpc::as_user(user, v1::GetConversationRequest { conversation_id });
     let answer = cast.client(3).get_conversation(request).await?;
@@ -438,13 +439,348 @@ async fn reply_needs_a_valid_id_and_an_ordinary_root() -> Result<()> {
     }
     for (id, expected) in [
         ("thread:2".to_owned(), "INVALID_ID"),
-        (thread_id(group, 1), "MESSAGE_NOT_FOUND"),
-        (thread_id(group, 1_000), "MESSAGE_NOT_FOUND"),
-        (thread_id(group, deleted), "MESSAGE_DELETED"),
         (thread_id(&room.conversation_id, in_room), "NOT_A_GROUP"),
         (thread_id(&cast.id("missing"), 1), "CONVERSATION_NOT_FOUND"),
     ] {
         assert_eq!(rejection(cast, ann, &id).await, expected, "{id}");
     }
+    // A system message, a missing message and a deleted one.
+    for id in [1, 1_000, deleted].map(|root| thread_id(group, root)) {
+        let read = reason(cast.page(ann, newest(&id)).await);
+        let reasons = [rejection(cast, ann, &id).await, read];
+        assert_eq!(reasons, ["CONVERSATION_NOT_FOUND"; 2], "{id}");
+    }
+    Ok(())
+}
+
+/// Posts as an author who allows comments, and returns the thread of that post.
+async fn open_post(cast: &Cast, author: &str) -> Result<String> {
+    let posts = posts(author);
+    cast.update(author, &posts, rpc::open_replies()).await?;
+    let root = cast.say(author, &posts, "p", "post").await?.seq;
+    Ok(thread_id(&posts, root))
+}
+
+/// The positions of the replies of a thread in a user's inbox, once that has the reply `last`.
+async fn received(cast: &Cast, user: &str, thread: &str, last: u64) -> Result<Vec<u64>> {
+    cast.delivered(user, thread, last).await?;
+    let inbox = cast.inbox(user, 1).await?.into_iter();
+    let messages = inbox.filter_map(|entry| entry.message);
+    let replies = messages.filter(|one| one.conversation_id == thread && one.content().is_some());
+    Ok(replies.map(|reply| reply.seq).collect())
+}
+
+/// The ids of a thread's members, as a user lists them.
+async fn members(cast: &Cast, user: &str, thread: &str) -> Result<Vec<String>> {
+    let request = v1::ListMembersRequest {
+        conversation_id: thread.to_owned(),
+        ..Default::default()
+    };
+    let request = rpc::as_user(user, request);
+    let page = cast.client(1).list_members(request).await?.into_inner();
+    Ok(Vec::from_iter(
+        page.members.into_iter().map(|one| one.user_id),
+    ))
+}
+
+#[tokio::test]
+async fn only_the_author_mentions_all_commenters() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [ann, eve, vic] = ["ann", "eve", "vic"].map(|name| cast.id(name));
+    let thread = open_post(&cast, &ann).await?;
+    cast.say(&vic, &thread, "c", "comment").await?;
+    for (sender, mentions) in [(&eve, 0), (&ann, 1)] {
+        let content = v1::Content {
+            mentions_all: true,
+            ..rpc::text("look")
+        };
+        let seq = cast.post(sender, &thread, "m", content).await?;
+        cast.delivered(&vic, &thread, seq).await?;
+        assert_eq!(state(&cast.row(&vic, &thread).await?).mentions, mentions);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn mention_by_a_blocked_user_brings_no_comments_of_a_third_users_post() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [ann, eve, vic] = ["ann", "eve", "vic"].map(|name| cast.id(name));
+    let thread = open_post(&cast, &ann).await?;
+    cast.shadow_block(&vic, &eve).await?;
+    cast.post(&eve, &thread, "m", mentioning(&vic)).await?;
+    cast.say(&ann, &thread, "c", "comment").await?;
+    let last = cast.post(&ann, &thread, "m", mentioning(&vic)).await?;
+    assert_eq!(received(&cast, &vic, &thread, last).await?, [last]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn guest_gets_only_the_comments_that_mention_them_until_they_reply() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (ann, bob, _) = cast.pair();
+    let channel = cast.channel("news", &ann).await?;
+    cast.update(&ann, &channel, rpc::open_replies()).await?;
+    cast.join(&bob, &channel).await?;
+    let root = cast.say(&ann, &channel, "m", "news").await?.seq;
+    for thread in [open_post(&cast, &ann).await?, thread_id(&channel, root)] {
+        let first = cast.post(&ann, &thread, "a", mentioning(&bob)).await?;
+        cast.say(&ann, &thread, "b", "for the members").await?;
+        let last = cast.post(&ann, &thread, "c", mentioning(&bob)).await?;
+        assert_eq!(received(&cast, &bob, &thread, last).await?, [first, last]);
+        let row = cast.row(&bob, &thread).await?;
+        assert_eq!((state(&row).unread, state(&row).mentions), (2, 2));
+
+        assert_eq!(members(&cast, &ann, &thread).await?, [ann.as_str()]);
+
+        cast.read(&bob, &thread, last, false).await?;
+        assert_eq!(state(&cast.row(&bob, &thread).await?).unread, 0);
+        cast.say(&bob, &thread, "d", "here I am").await?;
+        let seq = cast.say(&ann, &thread, "e", "welcome").await?.seq;
+        cast.delivered(&bob, &thread, seq).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn mentions_of_made_up_users_take_no_place_of_a_commenter() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [ann, eve, bob] = ["ann", "eve", "bob"].map(|name| cast.id(name));
+    let thread = open_post(&cast, &ann).await?;
+    // A thread has 500 places.
+    for comment in 0..5 {
+        let ids = (0..100).map(|number| cast.id(&format!("fake{comment}-{number}")));
+        let content = v1::Content {
+            mentioned_user_ids: ids.collect(),
+            ..rpc::text("look")
+        };
+        cast.post(&eve, &thread, &format!("m{comment}"), content)
+            .await?;
+    }
+    cast.say(&bob, &thread, "q", "question").await?;
+    assert_eq!(members(&cast, &ann, &thread).await?.len(), 3);
+    let seq = cast.say(&ann, &thread, "a", "answer").await?.seq;
+    cast.delivered(&bob, &thread, seq).await.map(drop)
+}
+
+#[tokio::test]
+async fn both_users_of_a_direct_conversation_join_with_the_first_reply() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (ann, bob, direct) = cast.pair();
+    let root = cast.say(&ann, &direct, "m", "Lunch at 1?").await?.seq;
+    cast.delivered(&bob, &direct, root).await?;
+    cast.read(&bob, &direct, root, false).await?;
+    let thread = thread_id(&direct, root);
+    let seq = cast.say(&ann, &thread, "r", "Sorry, at 2").await?.seq;
+    assert_eq!(conversation(&cast, &ann, &thread).await?.member_count, 2);
+    cast.delivered(&bob, &thread, seq).await?;
+    assert_eq!(counts(&cast, &bob).await?, (1, 1));
+    Ok(())
+}
+
+#[tokio::test]
+async fn row_of_the_parent_counts_the_unread_replies_of_its_threads() -> Result<()> {
+    let team = Team::new().await?;
+    let (cast, ann, group) = (&team.cast, &team.ann, &team.group);
+    let root = cast.say(ann, group, "second", "root").await?.seq;
+    cast.delivered(ann, group, root).await?;
+    let mut known = cast.rows(ann).await?;
+    // The parent has no new entry, and must be among the changes anyway.
+    let mut check = async |expected: u32| {
+        let changes = cast.rows_after(ann, &known).await?;
+        known = cast.rows(ann).await?;
+        for list in [&changes, &known] {
+            let mut rows = list.conversations.iter();
+            let row = rows.find(|row| row.conversation_id == *group);
+            let shown = row.map(|row| (state(row).unread, state(row).unread_replies));
+            ensure!(shown == Some((0, expected)), "not {expected}: {list:?}");
+        }
+        anyhow::Ok(())
+    };
+
+    team.reply_to_ann("one").await?;
+    let last = team.reply_to_ann("two").await?;
+    check(2).await?;
+    let other = thread_id(group, root);
+    let seq = cast.say(&team.bob, &other, "m", "three").await?.seq;
+    cast.delivered(ann, &other, seq).await?;
+    check(3).await?;
+    cast.read(ann, &team.thread, last, false).await?;
+    check(1).await?;
+    cast.remove(ann, &other, ann).await?;
+    cast.delivered(ann, &other, seq + 1).await?;
+    check(0).await
+}
+
+#[tokio::test]
+async fn filters_list_threads_and_mentions_apart_from_conversations() -> Result<()> {
+    let team = Team::new().await?;
+    let (cast, ann, bob) = (&team.cast, &team.ann, &team.bob);
+    let (group, thread) = (team.group.as_str(), team.thread.as_str());
+    let direct = rpc::direct_id(ann, bob);
+    let seq = cast.post(ann, &direct, "m", mentioning(bob)).await?;
+    cast.delivered(bob, &direct, seq).await?;
+    let reply = team.mention_bob("m").await?;
+    let check = async |filter: ConversationFilter, expected: &[&str]| {
+        let request = v1::ListConversationsRequest {
+            which: Some(Which::Filter(filter.into())),
+            ..Default::default()
+        };
+        let request = rpc::as_user(bob, request);
+        let list = cast.client(1).list_conversations(request).await?;
+        let mut ids = row_ids(list.get_ref());
+        ids.sort_unstable();
+        ensure!(ids == expected, "{filter:?} has {ids:?}");
+        anyhow::Ok(())
+    };
+    let direct = direct.as_str();
+    check(ConversationFilter::Unspecified, &[direct, group, thread]).await?;
+    check(ConversationFilter::Threads, &[thread]).await?;
+    check(ConversationFilter::WithoutThreads, &[direct, group]).await?;
+    check(ConversationFilter::Mentions, &[direct, thread]).await?;
+    cast.read(bob, thread, reply, false).await?;
+    check(ConversationFilter::Threads, &[thread]).await?;
+    check(ConversationFilter::Mentions, &[direct]).await
+}
+
+#[tokio::test]
+async fn reply_permission_nobody_turns_threads_off_and_keeps_their_replies() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (ann, bob, direct) = cast.pair();
+    let group = cast.group("team", &ann, &[&bob]).await?;
+    let channel = cast.channel("news", &ann).await?;
+    let nobody = i32::from(v1::GroupPermission::Nobody);
+    let off = v1::ConversationUpdate {
+        reply_permission: nobody,
+        ..Default::default()
+    };
+    for (number, (parent, actor)) in [
+        (&group, &ann),
+        (&channel, &ann),
+        (&posts(&ann), &ann),
+        (&direct, &ann),
+        (&direct, &bob),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let mut threads = Vec::new();
+        for id in [format!("old{number}"), format!("new{number}")] {
+            let root = cast.say(&ann, parent, &id, "root").await?.seq;
+            threads.push(thread_id(parent, root));
+        }
+        cast.say(&ann, &threads[0], "m", "early").await?;
+        let updated = cast.update(actor, parent, off.clone()).await?;
+        assert_eq!(updated.reply_permission, nobody, "{parent}");
+        for thread in &threads {
+            assert_eq!(rejection(&cast, &ann, thread).await, "NOT_A_GROUP");
+        }
+        assert_eq!(cast.history(&ann, &threads[0]).await?.len(), 1);
+        cast.update(actor, parent, rpc::open_replies()).await?;
+        cast.say(&ann, &threads[1], "m", "late").await?;
+    }
+
+    let changes: [fn(&mut v1::ConversationUpdate) -> &mut i32; 4] = [
+        |update| &mut update.send_permission,
+        |update| &mut update.add_members_permission,
+        |update| &mut update.mention_all_permission,
+        |update| &mut update.list_members_permission,
+    ];
+    for field in changes {
+        let mut update = v1::ConversationUpdate::default();
+        *field(&mut update) = nobody;
+        let updated = cast.update(&ann, &group, update).await;
+        assert_eq!(reason(updated), "INVALID_REQUEST");
+    }
+    // A direct conversation has no other setting.
+    let renamed = v1::ConversationUpdate {
+        name: Some("Ours".to_owned()),
+        ..off
+    };
+    let renamed = cast.update(&ann, &direct, renamed).await;
+    assert_eq!(reason(renamed), "NOT_A_GROUP");
+    Ok(())
+}
+
+#[tokio::test]
+async fn muted_thread_stays_muted_after_its_user_leaves_and_is_mentioned() -> Result<()> {
+    let team = Team::new().await?;
+    let (cast, bob, thread) = (&team.cast, &team.bob, &team.thread);
+    team.mention_bob("first").await?;
+    let muted = v1::NotificationSetting {
+        level: NotificationLevel::None.into(),
+        until_ms: 0,
+    };
+    cast.choose(bob, thread, muted).await?;
+    cast.remove(bob, thread, bob).await?;
+    wait_left(cast, bob, thread).await?;
+    team.mention_bob("again").await?;
+    assert_eq!(counts(cast, bob).await?, (1, 0));
+    Ok(())
+}
+
+#[tokio::test]
+async fn reply_reaches_a_user_who_has_hidden_the_direct_conversation() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (ann, bob, direct) = cast.pair();
+    let root = cast.say(&ann, &direct, "m", "Lunch at 1?").await?.seq;
+    let thread = thread_id(&direct, root);
+    let early = cast.say(&ann, &thread, "a", "At the station").await?.seq;
+    cast.delivered(&bob, &thread, early).await?;
+    cast.delivered(&bob, &direct, root).await?;
+    let request = v1::HideConversationRequest {
+        conversation_id: direct.clone(),
+    };
+    let request = rpc::as_user(&bob, request);
+    cast.client(1).hide_conversation(request).await?;
+
+    let seq = cast.say(&ann, &thread, "b", "Sorry, at 2").await?.seq;
+    cast.delivered(&bob, &thread, seq).await?;
+    let row = cast.row(&bob, &thread).await?;
+    assert_eq!(state(&row).unread, 1);
+    assert_eq!(row.root.as_ref().and_then(|root| root.content()), None);
+    let request = v1::ListMessagesRequest {
+        conversation_id: thread.clone(),
+        ..Default::default()
+    };
+    let request = rpc::as_user(&bob, request);
+    let page = cast.client(1).list_messages(request).await?.into_inner();
+    let replies = page.messages.iter().filter(|one| one.content().is_some());
+    assert!(replies.map(|reply| reply.seq).eq([seq]), "{page:?}");
+    cast.say(&bob, &thread, "c", "Fine").await.map(drop)
+}
+
+#[tokio::test]
+async fn blocked_user_reaches_a_guest_neither_by_an_edit_nor_in_the_preview() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [ann, eve, vic] = ["ann", "eve", "vic"].map(|name| cast.id(name));
+    let thread = open_post(&cast, &ann).await?;
+    let first = cast.post(&eve, &thread, "a", mentioning(&vic)).await?;
+    let second = cast.post(&eve, &thread, "b", mentioning(&vic)).await?;
+    cast.delivered(&vic, &thread, second).await?;
+    cast.shadow_block(&vic, &eve).await?;
+
+    let rejected = cast.post(&eve, &thread, "c", mentioning(&vic)).await?;
+    let edit = v1::EditMessageRequest {
+        conversation_id: thread.clone(),
+        seq: second,
+        content: Some(rpc::text("abuse")),
+    };
+    cast.client(1)
+        .edit_message(rpc::as_user(&eve, edit))
+        .await?;
+    let deletion = v1::DeleteMessageRequest {
+        conversation_id: thread.clone(),
+        seq: first,
+    };
+    let deletion = rpc::as_user(&eve, deletion);
+    cast.client(1).delete_message(deletion).await?;
+
+    // The edit and the deletion are the next two entries.
+    cast.delivered(&vic, &thread, rejected + 2).await?;
+    let inbox = cast.inbox(&vic, 1).await?.into_iter();
+    let mut entries = inbox.filter_map(|entry| entry.message);
+    assert!(entries.all(|one| one.conversation_id != thread || one.seq != rejected + 1));
+    let preview = cast.row(&vic, &thread).await?.last_message;
+    assert_eq!(preview.map(|message| message.seq), Some(second));
     Ok(())
 }

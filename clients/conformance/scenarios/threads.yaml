@@ -95,3 +95,17 @@ comments_and_a_block:
     - list: {rows: [], unread_total: 0}
     - send: again
     - timeline: {ends_with: [{text: again, delivery: rejected, reason: CONVERSATION_NOT_FOUND}]}
+
+guest:
+  about: A mention in a comment brings only that comment. The guest can read the others.
+  conversation: "posts:bob/photo"
+  steps:
+    - say: {conversation: "posts:bob", text: photo}
+    - start
+    - say: {text: ping, mentions: [alice]}
+    - say: aside
+    - list: {rows: [{preview: ping, unread: 1, mentions: 1}], unread_total: 1}
+    - open
+    - timeline: [ping, aside]
+    - mark_read
+    - list: {rows: [{unread: 0, mentions: 0}], unread_total: 0}

@@ -36,6 +36,8 @@ export interface Session {
   /** The methods that the roles allow. This only hides controls: the node checks each call. */
   methods: string[];
   cluster_name: string;
+  /** Whether the cluster has the feature `tenants`. */
+  has_tenants?: boolean;
   node_id: number;
   expires_at_ms?: number;
   login: "development" | "oidc" | "api_key" | "link";

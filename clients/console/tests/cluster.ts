@@ -45,6 +45,8 @@ export async function freePort() {
 interface Options {
   nodes?: number;
   shards?: number;
+  /** Ids begin with a tenant and a dot. */
+  tenants?: boolean;
   /** With TLS and a login, in place of development mode. */
   secure?: boolean;
   /** More configuration. It may extend `[console]` with tables such as `[console.oidc]`. */
@@ -79,7 +81,7 @@ export class Cluster {
       ({ listen }, index) =>
         `[[initial_peers]]\n${toml({ node_id: index + 1, peer_address: listen.peer, client_address: listen.client })}`,
     );
-    const shape = `[cluster]\n${toml({ shards, replication_factor: Math.min(3, nodes) })}`;
+    const shape = `[cluster]\n${toml({ shards, replication_factor: Math.min(3, nodes), ...(options.tenants && { tenant_separator: "." }) })}`;
     await Promise.all(
       peers.map((_, index) => cluster.#run(index + 1, `node_id = ${index + 1}\n${peers.join("")}${shape}`)),
     );

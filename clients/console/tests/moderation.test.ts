@@ -72,6 +72,26 @@ test("a moderator decides 20 reports by keyboard", async () => {
   );
 });
 
+test("a report shows its copy of a group, and that of a repost's original", async () => {
+  await group("scam", "ida", ["bob"], { name: "Free coins" });
+  const request = { request_id: "group", conversation_id: "scam", reason: "REPORT_REASON_SPAM" } as const;
+  await cluster.call("Chat.CreateReport", request, "bob");
+  await cluster.call(
+    "Chat.UpdateConversation",
+    { conversation_id: "scam", update: { name: "Knitting" } },
+    "ida",
+  );
+  const page = await open(cluster, "/reports?conversation=scam");
+  await see(page, "Free coins");
+  expect(await page.getByRole("link", { name: "Tenants" }).count()).toBe(0);
+
+  const repost = { conversation_id: "posts:ida", seq: await send("ida", "posts:ida", "The first offer") };
+  const seq = await send("jon", "posts:jon", { attachments: [{ fallback: "a repost", repost }] });
+  await report("bob", "posts:jon", "jon", seq);
+  await cluster.call("Chat.DeleteMessage", repost, "ida");
+  await see(await open(cluster, "/reports?user=jon"), "The first offer");
+});
+
 /** Opens the queue of a new group, with a report about a message of each sender. */
 async function queueOf(id: string, senders: string[]) {
   await group(id, "bob", senders, { name: "Design crew" });

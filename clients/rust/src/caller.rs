@@ -35,7 +35,7 @@ use crate::diagnosis::with_causes;
 use crate::endpoints::Endpoints;
 use crate::error::{ClientError, retry_delay};
 use crate::extra_time::extra_time;
-use crate::history::{is_change_at_seq, without_reply};
+use crate::history::{is_change_at_seq, is_message_to_thread, without_reply};
 use crate::idempotency::{IdempotencyKey, KeySource, takes_key};
 use crate::transport::{Progress, Transport};
 
@@ -272,11 +272,13 @@ impl Caller {
 
     /// Prepares a request. One that names a `seq` gets the history generation of that position.
     fn payload(&self, path: &'static str, request: Bytes) -> Payload {
-        let ordinary_message = self
-            .cursor
-            .as_ref()
-            .and_then(|_| without_reply(path, &request));
-        let names_seq = is_change_at_seq(path) || ordinary_message.is_some();
+        let has_cursor = self.cursor.is_some();
+        let is_change =
+            is_change_at_seq(path) || (has_cursor && is_message_to_thread(path, &request));
+        let ordinary_message = (has_cursor && !is_change)
+            .then(|| without_reply(path, &request))
+            .flatten();
+        let names_seq = is_change || ordinary_message.is_some();
         Payload {
             request,
             generation: if names_seq { self.generation() } else { None },

@@ -6,11 +6,29 @@
 //!
 //! `Caller` sends the generation with these requests, and the cluster rejects a stale one. A change
 //! then fails, because it could hit the wrong message. A reply is sent again without its reference,
-//! so that the user's text is not lost.
+//! so that the user's text is not lost. The id of a thread names its root, so a message to a thread
+//! counts as a change.
 
 use bytes::Bytes;
 use carillon_proto::client::Rpc;
 use carillon_proto::v1;
+use prost::Message as _;
+
+use crate::ids::ConversationId;
+
+/// Whether a request sends or schedules a message in a thread.
+pub(crate) fn is_message_to_thread(path: &str, request: &Bytes) -> bool {
+    let id = match path {
+        v1::SendMessageRequest::PATH => {
+            v1::SendMessageRequest::decode(request.clone()).map(|one| one.conversation_id)
+        }
+        v1::ScheduleMessageRequest::PATH => {
+            v1::ScheduleMessageRequest::decode(request.clone()).map(|one| one.conversation_id)
+        }
+        _ => return false,
+    };
+    id.is_ok_and(|id| ConversationId::from(id).thread_root().is_some())
+}
 
 /// Whether a method changes something at a `seq`.
 pub(crate) fn is_change_at_seq(path: &str) -> bool {

@@ -51,8 +51,8 @@
 //! * Every inbox entry after the cursor is delivered once, in order. If the process dies after
 //!   receiving a message and before requesting the next event, the message is delivered again.
 //! * A restore from a backup can undo both. [`Event::HistoryChanged`] then tells the application to
-//!   read again. Until it has processed that event, its changes at a `seq` fail with the reason
-//!   `HISTORY_CHANGED`, and its replies become ordinary messages.
+//!   read again. Until it has processed that event, its changes at a `seq` and its messages to
+//!   threads fail with the reason `HISTORY_CHANGED`, and its replies become ordinary messages.
 //! * Messages of large groups are in no inbox. Every message after the first
 //!   [`Event::TimelineHead`] is delivered once, in order.
 //! * The session keeps watching conversations and users across reconnects ([`Client::watch`]).

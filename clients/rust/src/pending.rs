@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 use carillon_proto::backoff::Backoff;
+use carillon_proto::errors::Reason;
 use carillon_proto::v1;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
@@ -58,6 +59,29 @@ pub(crate) struct OutgoingMessage {
     pub(crate) reply: Reply,
     /// The sender's permit. It is released when the result is available.
     pub(crate) permit: OwnedSemaphorePermit,
+}
+
+impl OutgoingMessage {
+    /// Makes a reply an ordinary message, and fails a message to a thread. The session calls this
+    /// after the cluster may have lost data, because a `seq` may name another message now.
+    pub(crate) fn without_positions(mut self) -> Option<Self> {
+        if self.conversation.thread_root().is_none() {
+            self.content.reply_to_seq = 0;
+            return Some(self);
+        }
+        let error = ClientError::from_api_error(ApiError {
+            code: Code::FailedPrecondition,
+            reason: Reason::HistoryChanged.name().to_owned(),
+            message: "the cluster was restored, so the thread may have another root now; check \
+                      it, and send again"
+                .to_owned(),
+            metadata: BTreeMap::new(),
+            retry_delay: None,
+            request_id: None,
+        });
+        answer(self.reply, self.permit, Err(error));
+        None
+    }
 }
 
 struct Entry {
@@ -174,11 +198,13 @@ impl PendingSends {
         }
     }
 
-    /// Makes all replies ordinary messages. The session calls this after the cluster may have lost
-    /// data, because their `seq` may name another message now.
-    pub(crate) fn drop_replies(&mut self) {
-        for entry in self.entries.values_mut() {
-            entry.message.content.reply_to_seq = 0;
+    /// Applies [`OutgoingMessage::without_positions`] to all sends.
+    pub(crate) fn drop_positions(&mut self) {
+        for (request_id, entry) in std::mem::take(&mut self.entries) {
+            match entry.message.without_positions() {
+                Some(message) => drop(self.entries.insert(request_id, Entry { message, ..entry })),
+                None => drop(self.remove(request_id)),
+            }
         }
     }
 

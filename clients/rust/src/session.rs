@@ -189,12 +189,12 @@ impl Session {
                 // All branches are cancel-safe: queues, timers, and futures that stay in `self`.
                 incoming = self.link.next() => self.incoming(incoming),
                 command = self.parts.commands.recv() => match command {
-                    Some(Command::Send(mut message, generation)) => {
-                        if is_other_generation(&generation, &self.generation) {
-                            // The position may now be that of another message.
-                            message.content.reply_to_seq = 0;
+                    Some(Command::Send(message, generation)) => {
+                        if !is_other_generation(&generation, &self.generation) {
+                            self.pending.add(message);
+                        } else if let Some(message) = message.without_positions() {
+                            self.pending.add(message);
                         }
-                        self.pending.add(message);
                         Ok(())
                     }
                     Some(Command::MarkRead(request, generation, reply)) => {

@@ -18,7 +18,7 @@ use crate::error::{Error, Result};
 use crate::feed::Feed;
 use crate::incoming::Incoming;
 use crate::list::{ConversationList, PresenceList};
-use crate::model::{NewReport, Progress, PushStatus, PushTarget, Status, Unsent};
+use crate::model::{ListFilter, NewReport, Progress, PushStatus, PushTarget, Status, Unsent};
 use crate::options::Options;
 use crate::push::PushFiles;
 use crate::timeline::Timeline;
@@ -92,12 +92,17 @@ impl Chat {
     /// Opens the list of the conversations that are not archived. It has its first rows from the
     /// store when the call returns.
     pub async fn conversations(&self) -> Result<ConversationList> {
-        ConversationList::open(&self.worker, false).await
+        self.filtered_conversations(ListFilter::Active).await
     }
 
     /// Opens the list of the archived conversations.
     pub async fn archived_conversations(&self) -> Result<ConversationList> {
-        ConversationList::open(&self.worker, true).await
+        self.filtered_conversations(ListFilter::Archived).await
+    }
+
+    /// Opens a part of the list, such as the threads or the mentions.
+    pub async fn filtered_conversations(&self, filter: ListFilter) -> Result<ConversationList> {
+        ConversationList::open(&self.worker, filter).await
     }
 
     /// Returns the broadcasts to the user that have messages, sorted by id, and their changes. The

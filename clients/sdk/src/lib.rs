@@ -59,9 +59,9 @@ pub use messenger::{
     parse_invite_link,
 };
 pub use model::{
-    ChatEvent, ConversationRow, Delivery, FeedState, ItemKind, ListState, NewFile, NewMessage,
-    NewReport, PartialProgress, PartialState, PushStatus, PushTarget, PushTransport, Reaction,
-    Status, TimelineItem, TimelineState, Unsent, User,
+    ChatEvent, ConversationRow, Delivery, FeedState, ItemKind, ListFilter, ListState, NewFile,
+    NewMessage, NewReport, PartialProgress, PartialState, PushStatus, PushTarget, PushTransport,
+    Reaction, Status, TimelineItem, TimelineState, Unsent, User,
 };
 pub use options::{Limits, Options, TokenSource};
 pub use preview::preview_of;

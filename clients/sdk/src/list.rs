@@ -5,7 +5,7 @@ use std::sync::Arc;
 use carillon_proto::v1;
 
 use crate::error::Result;
-use crate::model::{ConversationRow, ListState};
+use crate::model::{ConversationRow, ListFilter, ListState};
 use crate::updates::Updates;
 use crate::worker::{View, Worker};
 
@@ -15,8 +15,8 @@ use crate::worker::{View, Worker};
 pub struct ConversationList(Arc<View<ConversationRow, ListState>>);
 
 impl ConversationList {
-    pub(crate) async fn open(worker: &Worker, archived: bool) -> Result<Self> {
-        let view = worker.open(move |engine, id| Ok(engine.open_list(id, archived)));
+    pub(crate) async fn open(worker: &Worker, filter: ListFilter) -> Result<Self> {
+        let view = worker.open(move |engine, id| Ok(engine.open_list(id, filter)));
         Ok(Self(view.await?))
     }
 

@@ -58,7 +58,9 @@ pub struct ConversationRow {
     pub preview: String,
     /// The number of unread messages.
     pub unread: u32,
-    /// The number of those that mention the user.
+    /// The sum of `unread` in the user's rows of its threads. The copy in `summary` may be outdated.
+    pub unread_replies: u32,
+    /// The number of unread mentions. In the thread of a post, one in that post counts, too.
     pub mentions: u32,
     /// Whether the row is pinned to the top.
     pub pinned: bool,
@@ -68,6 +70,21 @@ pub struct ConversationRow {
     pub active_at_ms: i64,
     /// The row as the contract has it. That of a thread has `root`, and the title of its parent.
     pub summary: v1::ConversationSummary,
+}
+
+/// Which rows a conversation list has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ListFilter {
+    /// Conversations and threads that are not archived.
+    Active,
+    /// Archived conversations and threads.
+    Archived,
+    /// Threads, archived or not.
+    Threads,
+    /// Conversations that are not archived, without threads.
+    WithoutThreads,
+    /// Conversations and threads with an unread mention, archived or not.
+    Mentions,
 }
 
 /// What a conversation list has besides its rows.
@@ -184,7 +201,8 @@ impl TimelineItem {
         self.message.thread()
     }
 
-    /// Returns the post that this one reposts. The items of a feed have its `original`.
+    /// Returns the post that this one reposts. The items of a feed have its `original`. For those of
+    /// a timeline, call [`crate::Chat::original`].
     pub fn repost(&self) -> Option<&v1::Repost> {
         let mut attachments = self.message.content()?.attachments.iter();
         attachments.find_map(|attachment| match &attachment.kind {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use carillon_sdk::proto::attachment::Kind;
 use carillon_sdk::{
-    Chat, Delivery, Keyed, NewFile, NewReport, Options, PushStatus, PushTarget, PushTransport,
-    SendDenied, Status, Timeline, Updates, proto,
+    Chat, Delivery, Keyed, ListFilter, NewFile, NewMessage, NewReport, Options, PushStatus,
+    PushTarget, PushTransport, SendDenied, Status, Timeline, Updates, proto,
 };
 use tempfile::TempDir;
 use tokio::time::timeout;
@@ -460,5 +460,63 @@ async fn several_files_are_one_message_that_is_forwarded_and_events_arrive()
     };
     let event = timeout(SOON, received).await.expect("in time");
     assert_eq!((event.sender.as_str(), &event.data), ("wes", &data));
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs a node: clients/sdk/test.sh"]
+async fn lists_tell_threads_and_mentions_from_conversations() -> Result<(), carillon_sdk::Error> {
+    let ((yan, _first), (zoe, _second)) = tokio::join!(online("yan"), online("zoe"));
+    let direct = yan.timeline("@zoe").await?;
+    direct.send("At 1").await?;
+    until_sent(&direct, 1).await;
+    let seq = direct.items()[0].seq.expect("sent");
+    let thread = yan.timeline(&format!("thread:{seq},@zoe")).await?;
+    thread.send("Sorry, at 2").await?;
+    let parents = zoe
+        .filtered_conversations(ListFilter::WithoutThreads)
+        .await?;
+    let has_replies = async |count| {
+        until(parents.updates(), |rows, _| {
+            rows.len() == 1 && rows[0].unread_replies == count
+        })
+        .await
+    };
+    has_replies(1).await;
+    let threads = zoe.filtered_conversations(ListFilter::Threads).await?;
+    assert_eq!(threads.rows().len(), 1);
+
+    let mut post = NewMessage::from("Thanks, Zoe");
+    post.content.mentioned_user_ids.push("zoe".to_owned());
+    yan.timeline("posts:yan").await?.send(post).await?;
+    let mentions = zoe.filtered_conversations(ListFilter::Mentions).await?;
+    let rows = until(mentions.updates(), |rows, _| !rows.is_empty()).await;
+    assert_eq!((rows.len(), rows[0].mentions, rows[0].unread), (1, 1, 0));
+    zoe.timeline(&rows[0].id).await?.mark_read().await?;
+    until(mentions.updates(), |rows, _| rows.is_empty()).await;
+
+    let replies = zoe.timeline(&format!("thread:{seq},@yan")).await?;
+    until_sent(&replies, 1).await;
+    replies.mark_read().await?;
+    has_replies(0).await;
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs a node: clients/sdk/test.sh"]
+async fn original_of_a_live_repost_is_read() -> Result<(), carillon_sdk::Error> {
+    let (chat, _directory) = online("reposter").await;
+    let (posts, feed) = tokio::try_join!(chat.timeline("posts:reposter"), chat.feed())?;
+    posts.send("First light").await?;
+    until_sent(&posts, 1).await;
+    let seq = posts.items()[0].seq.expect("sent");
+    feed.repost("posts:reposter", seq, "again").await?;
+    until_sent(&posts, 2).await;
+    let item = posts.items()[1].clone();
+    let original = chat.original(item.repost().expect("a repost")).await?;
+    let text = original
+        .as_ref()
+        .and_then(|one| Some(&*one.content()?.text));
+    assert_eq!(text, Some("First light"));
     Ok(())
 }

@@ -70,8 +70,8 @@ export interface Chat {
   /** The device's id. It is generated once, and stored. */
   readonly device: string;
   readonly status: View<Status>;
-  /** A new view of the conversation list, or of its archived part. */
-  conversations(options?: { archived?: boolean }): ConversationList;
+  /** A new view of the conversation list, or of a part of it. */
+  conversations(options?: ListOptions): ConversationList;
   /**
    * A new view of a conversation, at its end or around a message. `@bob` is the direct one with bob, and
    * `thread:42,@bob` has the replies to its message 42: see `threadId`.
@@ -142,6 +142,13 @@ export interface Status {
 
 export type StateUpdate = Omit<contract.UpdateConversationStateRequest, "conversation_id">;
 
+export interface ListOptions {
+  /** Lists the archived conversations instead of the others. */
+  archived?: boolean;
+  /** `threads` and `mentions` (the rows with an unread one) ignore `archived`, and have both kinds of rows. */
+  filter?: "threads" | "withoutThreads" | "mentions";
+}
+
 export interface ConversationList extends View<ConversationListSnapshot> {
   /** Adds `count` rows to the window, by default 50. Resolves when the snapshot has them. */
   loadMore(count?: number): Promise<void>;
@@ -169,6 +176,9 @@ export interface ConversationRow {
   /** The text of the last message, else its first attachment's fallback. Empty if it is deleted. */
   readonly preview: string;
   readonly unread: number;
+  /** The sum of `unread` in the user's rows of its threads. The copy in `summary` may be outdated. */
+  readonly unreadReplies: number;
+  /** In the thread of a post, a mention in that post counts, too. */
   readonly mentions: number;
   readonly pinned: boolean;
   /** The user has turned its notifications off, or limited them to mentions. */

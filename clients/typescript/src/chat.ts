@@ -92,7 +92,8 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
     user,
     device: device.id,
     status: new KnownView(device, () => device.status),
-    conversations: ({ archived } = {}) => new ListView(device, archived ? "archived" : "listed"),
+    conversations: ({ archived, filter } = {}) =>
+      new ListView(device, archived ? "archived" : "listed", filter),
     timeline: (id, { around } = {}) => new TimelineView(device, fullId(id), around),
     profile: userId => new ProfileView(device, checked(userId, USER_ID)),
     presence: userId => new PresenceView(device, checked(userId, USER_ID)),

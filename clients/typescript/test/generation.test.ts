@@ -112,6 +112,8 @@ test("a change that reaches a new history before the stream does is dropped with
   node.isUp = true;
   await until(timeline, snapshot => texts(snapshot) === "lost 1,lost 2");
   await expect(chat.call("PinMessage", { seq: 1 })).rejects.toMatchObject({ reason: "HISTORY_CHANGED" });
+  const reply = { conversation_id: "thread:1,team", content: { text: "reply" } };
+  await expect(chat.call("SendMessage", reply)).rejects.toMatchObject({ reason: "HISTORY_CHANGED" });
   expect(calls).not.toContain("EditMessage");
   expect(errors).toEqual([]);
 });

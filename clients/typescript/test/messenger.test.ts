@@ -1,6 +1,7 @@
 // The promises of @carillon/client/messenger, against a real node.
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
 import { flush } from "../src/bot/index.ts";
+import { openFeed } from "../src/feed.ts";
 import { randomId } from "../src/ids.ts";
 import { openChat, type Chat, type ChatOptions, type View } from "../src/index.ts";
 import { memoryStore } from "../src/memory.ts";
@@ -174,6 +175,23 @@ describe("lists", () => {
     await messenger.addMembers(alice, id, [randomId()]);
     await until(members, ({ value }) => value?.items.length === 122);
   });
+});
+
+test("the original of a repost in a timeline is read, and a feed keeps it over a reaction", async () => {
+  const [ann, bob] = await Promise.all([open("ann"), open("bob")]);
+  const post = await say(ann, `posts:${ann.user}`, "First light");
+  const feed = openFeed(bob);
+  feed.subscribe(() => {});
+  await feed.repost(post);
+  const posts = bob.timeline(`posts:${bob.user}`);
+  posts.subscribe(() => {});
+  const { items } = await until(posts, ({ items }) => items.at(-1)?.repost);
+  const { seq, repost } = items.at(-1)!;
+  const original = messenger.openOriginal(bob, repost!.conversation_id!, repost!.seq!);
+  await until(original, ({ value }) => value?.content?.text === "First light");
+  await posts.react(seq!, "👍");
+  const reacted = await until(feed, ({ items }) => items[0]?.reactions.length);
+  expect(reacted.items[0]!.repost?.original?.content?.text).toBe("First light");
 });
 
 describe("permissions", () => {

@@ -1,16 +1,19 @@
 // The rules of threads and reposts that need no cluster. clients/conformance has the scenarios with one.
 import { expect, test } from "vitest";
+import type { ListOptions } from "../src/api.ts";
 import type { ConversationState, Message } from "../src/contract.ts";
 import { atTime, merge, withChange } from "../src/core/messages.ts";
 import type { Summary } from "../src/core/model.ts";
-import { badgeAt, toRow } from "../src/core/rows.ts";
+import { afterInboxEntry, afterTimelineMessage, badgeAt, toRow, withRead } from "../src/core/rows.ts";
 import { openChat, threadId, threadRoot } from "../src/index.ts";
+import { deviceOf } from "../src/internals.ts";
 import { memoryStore } from "../src/memory.ts";
 import { permissionsOf, type PermissionFacts } from "../src/messenger/index.ts";
 import { describeNotification } from "../src/push/texts.ts";
 import { nestThreads } from "../src/react/components/nesting.ts";
 import { storeDelivery, storePage } from "../src/store/history.ts";
 import { dropPositions, enqueue } from "../src/store/outbox.ts";
+import { migrate } from "../src/store/versions.ts";
 import { applyInboxEntry, applyTimelineMessage } from "../src/sync/list.ts";
 import { newStore } from "./support/records.ts";
 import { until } from "./support/until.ts";
@@ -72,6 +75,69 @@ test("a watched reply changes no row, and a join reads the row again", async () 
   expect(await run(records => applyInboxEntry(records, { inbox_seq: 1, message }))).toBe(true);
 });
 
+test("lists follow their filters, and a parent counts the unread replies of its threads", async () => {
+  const chat = await openChat({ endpoints: ["http://127.0.0.1:1"], user: "cat", store: memoryStore() });
+  const put = (id: string, state: ConversationState) =>
+    deviceOf(chat).write(async records =>
+      records.putRow({ conversation_id: id, state, last_message: { seq: 9 } }, await records.row(id)),
+    );
+  const open = (filter?: ListOptions["filter"]) => {
+    const list = chat.conversations({ filter });
+    list.subscribe(() => {});
+    return (expected: string) =>
+      until(list, ({ rows }) => rows.map(row => `${row.id}=${row.unreadReplies}`).join(" ") === expected);
+  };
+  await put(THREAD, { unread: 2 });
+  await put("thread:7,team", { unread: 1, mentions: 1, archived: true });
+  await put("thread:8,team", { unread: 5, mentions: 1, hidden: true });
+  for (const id of ["team", "constructor"]) await put(id, {});
+  const [all, threads, parents, mentions] = [
+    open(),
+    open("threads"),
+    open("withoutThreads"),
+    open("mentions"),
+  ];
+  await all(`constructor=0 team=3 ${THREAD}=0`);
+  await threads(`${THREAD}=0 thread:7,team=0`);
+  await mentions("thread:7,team=0");
+
+  // An unsent read position counts at once.
+  await chat.timeline("thread:7,team").markRead(9);
+  await parents("constructor=0 team=2");
+  await mentions("");
+  await put("team", { unread: 1, mentions: 1 });
+  await put(THREAD, { unread: 2, hidden: true });
+  await mentions("team=0");
+  await threads("thread:7,team=0");
+  await chat.close();
+});
+
+test("a store of version 2 gets its unread replies", async () => {
+  const { run, put } = rows();
+  await put(THREAD, { unread: 2 });
+  const { unreadReplies } = await run(({ untyped, device }) =>
+    migrate(untyped, { ...device, version: 2, unreadReplies: undefined }),
+  );
+  expect(unreadReplies).toEqual({ ",team": 2 });
+});
+
+test("a mention in a post has no position, and ends with any read", () => {
+  const row = { conversation_id: THREAD, state: { marked_unread: true, mentions: 1, read_seq: 1 } };
+  const told = { seq: 2, unlisted: true, system: { users_mentioned: { actor_id: "bob" } } };
+  expect(afterInboxEntry(row, { message: told, mentions: 1 }, "cat").isStale).toBe(true);
+  const after = (mentions: number) =>
+    afterInboxEntry(row, { message: { ...root, seq: 3 }, unread: 1, mentions }, "cat").summary.state;
+  expect([after(1)?.next_mention_seq, after(2)?.next_mention_seq]).toEqual([undefined, 3]);
+  expect(toRow(withRead(row, 1), 0)).toMatchObject({ mentions: 0, markedUnread: false });
+});
+
+test.for(["GROUP", "CHANNEL"] as const)("only the cluster counts a mention in a large channel: %s", kind => {
+  const row = { conversation_id: "team", kind: `CONVERSATION_KIND_${kind}`, state: { large: true } } as const;
+  const message = { ...root, seq: 1, content: { mentioned_user_ids: ["cat"] } };
+  const { summary, isStale } = afterTimelineMessage(row, message, "cat");
+  expect([summary.state?.mentions, isStale]).toEqual(kind === "GROUP" ? [1, false] : [undefined, true]);
+});
+
 test("a row loses the text of its root when the root is deleted", async () => {
   const { run, put } = rows();
   const shown = async () => toRow((await run(records => records.row(THREAD)))!, 0).root;
@@ -129,7 +195,7 @@ test("readers comment if the rule and the cluster allow it", () => {
   const item = { seq: 1, kind: "content", sender: "bob", sentAtMs: 0 } as const;
   const as = (
     kind: "CHANNEL" | "POSTS" | "ROOM",
-    rule: "EVERYONE" | "ADMINS",
+    rule: "EVERYONE" | "ADMINS" | "NOBODY",
     more?: Partial<PermissionFacts>,
   ) =>
     permissionsOf({
@@ -153,6 +219,14 @@ test("readers comment if the rule and the cluster allow it", () => {
     expect(thread).toMatchObject({ send: true, leave: true, addMembers: false });
     expect(thread.message(item)).toMatchObject({ replyInThread: false, delete: kind === "POSTS" });
   }
+  const owner = { member: { user_id: "bob", role: "MEMBER_ROLE_OWNER" } } as const;
+  const reserved = ["CONVERSATION_KIND_THREAD"] as const;
+  for (const off of [as("CHANNEL", "NOBODY", owner), as("CHANNEL", "EVERYONE", { ...owner, reserved })])
+    expect([off.send, off.message(item).replyInThread]).toEqual([true, false]);
+  expect(as("CHANNEL", "NOBODY", { ...owner, isThread: true }).sendDenied).toBe("read_only");
+  const mutedOwner = as("CHANNEL", "EVERYONE", { member: { ...owner.member, muted_until_ms: 2e12 } });
+  expect(mutedOwner).toMatchObject({ changeSettings: false, addMembers: false, deleteConversation: true });
+  expect(mutedOwner.member({ user_id: "ann" })).toEqual({ remove: true, mute: false, changeRole: false });
   expect(as("ROOM", "EVERYONE").message(item).replyInThread).toBe(false);
   const muted = as("CHANNEL", "EVERYONE", { member: { user_id: "bob", muted_until_ms: 2e12 } });
   expect(muted.message(item)).toMatchObject({ replyInThread: false, react: false, unreact: true });

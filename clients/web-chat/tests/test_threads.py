@@ -31,9 +31,11 @@ def test_reply_opens_a_panel_and_a_row_below_the_parent(alice, bob, visit):
     bob.say(thread, "Fine")
     page.sees(".carillon-replies", "2 replies")
     page.shows(".carillon-row:has(.carillon-row-thread) .carillon-badge", "1")
+    page.shows(labelled("1 unread in threads"), "1")
     page.click(".carillon-row", "Fine")
     page.shows(REPLIES, "At noon", "Fine")
     page.shows(".carillon-row:has(.carillon-row-thread) .carillon-badge")
+    page.shows(labelled("1 unread in threads"))
     page.click(FOLLOW, "Unfollow")
     page.shows(".carillon-row-title", "Team")
 
@@ -58,3 +60,20 @@ def test_reader_of_a_channel_watches_and_comments_on_a_phone(alice, bob, visit):
     page.click(labelled("Close the thread"))
     page.sees(".carillon-replies", "2 comments")
     page.wait_for("document.activeElement.className", "carillon-replies")
+
+
+def test_guest_has_a_row_and_can_follow(alice, bob, visit):
+    request = {"request_id": "news", "name": "News", "member_ids": [alice.id]}
+    created = bob.call("CreateConversation", kind="CONVERSATION_KIND_CHANNEL", **request)
+    channel = created["conversation"]["conversation_id"]
+    thread = f"thread:{bob.say(channel, 'We have moved')},{channel}"
+    content = {"text": "Have you seen this?", "mentioned_user_ids": [alice.id]}
+    bob.call("SendMessage", conversation_id=thread, client_message_id="mention", content=content)
+    page = in_group(visit, alice, channel)
+    page.resize(1300, 700)
+    page.click(".carillon-row", "Have you seen this?")
+    page.shows(FOLLOW, "Follow", "Unfollow")
+    page.click(FOLLOW, "Follow")
+    page.shows(FOLLOW, "Unfollow")
+    bob.say(thread, "Second floor")
+    page.sees(".carillon-row-preview", "Second floor")

@@ -156,6 +156,29 @@ def test_draft_survives_reload_and_ends_with_sending(alice, bob, visit):
     page.shows(".carillon-row-preview", "You: half a thought")
 
 
+# A transaction that never ends, so that the page can store nothing more.
+BLOCK_STORE = """new Promise(resolve => {
+  indexedDB.open("carillon/%s").onsuccess = ({ target: { result: database } }) => {
+    const [name] = database.objectStoreNames;
+    const store = database.transaction(name, "readwrite").objectStore(name);
+    const read = () => (store.get("d").onsuccess = () => (resolve(), read()));
+    read();
+  };
+})"""
+
+
+def test_draft_survives_reload_before_it_is_stored(alice, bob, visit):
+    bob.say(f"@{alice.id}", "hello")
+    page = visit(f"{alice.url}&with={bob.id}")
+    page.shows(TEXTS, "hello")
+    page.click(".carillon-input")
+    page.run(BLOCK_STORE % alice.id)
+    page.write("half a thought")
+    page.load()
+    page.wait_for(f"{INPUT}?.value", "half a thought")
+    page.sees(".carillon-row-draft")
+
+
 def test_rejected_message_is_sent_by_retry(alice, bob, visit):
     bob.call("BlockUser", user_id=alice.id, block_mode="BLOCK_MODE_REJECT")
     page = visit(f"{alice.url}&with={bob.id}")

@@ -44,7 +44,7 @@ function Person({ id, feed, refreshes }: { id: string; feed: LiveFeed; refreshes
 
 /** Requests to follow, and the threads with a mention or with new comments. */
 function Activity({ open, refreshes }: { open: Open; refreshes: number }) {
-  const news = useConversations(chat).rows.filter(row => row.root && (row.unread || row.markedUnread));
+  const news = useConversations(chat, { filter: "threads" }).rows.filter(row => row.unread || row.mentions);
   const [requests, setRequests] = useState<string[]>([]);
   const read = () => chat.call("ListFollowers", { requests: true }).then(page => setRequests(page.user_ids ?? []));
   useEffect(() => void read().catch(alert), [refreshes]);

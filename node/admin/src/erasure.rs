@@ -14,6 +14,7 @@
 
 mod jobs;
 mod places;
+mod tenants;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -127,6 +128,10 @@ impl AdminService {
             skips_compaction: request.skip_compaction,
             ..self.erasure(users.map_err(Failure::from)?)
         };
+
+        for user in &erasure.users {
+            self.gateway.check_tenant_of(user)?;
+        }
 
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
         task::spawn(async move {

@@ -240,7 +240,8 @@ pub fn conversation_state(
         conversation_id: conversation.as_str().to_owned(),
         read_seq: row.read_seq.0,
         unread: row.unread,
-        mentions: row.mentions,
+        mentions: row.all_mentions(),
+        unread_replies: 0,
         next_mention_seq: next_mention.0,
         marked_unread: row.preferences.marked_unread,
         pinned: row.preferences.pinned,
@@ -531,7 +532,7 @@ pub fn scheduled(id: &ClientMessageId, record: ScheduledRecord) -> v1::Scheduled
 }
 
 fn group_permission(group_permission: GroupPermission) -> v1::GroupPermission {
-    twin!(group_permission, GroupPermission => v1::GroupPermission { Everyone, Admins })
+    twin!(group_permission, GroupPermission => v1::GroupPermission { Everyone, Admins, Nobody })
 }
 
 /// Converts a member of a group for clients.

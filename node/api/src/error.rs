@@ -381,7 +381,9 @@ impl From<CommandError> for Failure {
             CommandError::ReservedKind => of(Reason::NotAllowed),
             // With these a shard asks the gateway for another attempt, so no client should get
             // them.
-            CommandError::NeedsLookup | CommandError::CopiesUnpaid { .. } => of(Reason::Internal),
+            CommandError::NeedsLookup
+            | CommandError::MentionsUnchecked
+            | CommandError::CopiesUnpaid { .. } => of(Reason::Internal),
             CommandError::InvitationsLimit { max } => quota("invitations_max", max),
             CommandError::NewContactsLimit { max, until } => {
                 quota("new_contacts_per_day", max).with("until_ms", until)

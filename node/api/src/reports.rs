@@ -3,9 +3,15 @@
 //! A report is about a user, a conversation or messages. It has a statement of each reporter, and
 //! copies of the reported messages.
 
-use carillon_core::moderation::reports::{ReportId, ReportReason, Resolution};
+use std::collections::BTreeMap;
+
+use carillon_core::moderation::reports::{
+    GroupCopy, OriginalCopy, ReportId, ReportReason, Resolution,
+};
 use carillon_core::records::{ReportRecord, ReportedMessageRecord, StatementRecord};
 use carillon_core::{ConversationId, ReadView, Seq, UserId, read};
+use carillon_proto::v1::attachment::Kind;
+use carillon_proto::v1::message::Body;
 use carillon_proto::{twin, v1};
 use prost::Message as _;
 
@@ -60,8 +66,15 @@ pub fn report(view: &impl ReadView, id: ReportId) -> Option<v1::Report> {
     let mut messages = Vec::new();
     if let Some(conversation) = record.subject.conversation() {
         // The copies are for moderators, so no reader's permissions apply to them.
-        let copies = read::unrestricted::reported_messages(view, id).into_iter();
-        messages.extend(copies.map(|(seq, copy)| reported_message(conversation, seq, copy)));
+        let mut originals = BTreeMap::from_iter(read::unrestricted::reported_originals(view, id));
+        for (seq, copy) in read::unrestricted::reported_messages(view, id) {
+            let mut reported = reported_message(conversation, seq, copy);
+            if let Some((message, original)) = reported.message.as_mut().zip(originals.remove(&seq))
+            {
+                fill_original(message, original);
+            }
+            messages.push(reported);
+        }
     }
     let statements = read::statements(view, id).into_iter();
     Some(v1::Report {
@@ -78,7 +91,40 @@ pub fn report(view: &impl ReadView, id: ReportId) -> Option<v1::Report> {
         profile: record
             .profile
             .and_then(|copy| v1::Profile::decode(copy.encoded).ok()),
+        group: record.group.map(|copy| reported_group(&copy)),
     })
+}
+
+fn reported_group(GroupCopy { name, profile, .. }: &GroupCopy) -> v1::ReportedGroup {
+    let attributes = profile.attributes.iter();
+    v1::ReportedGroup {
+        name: name.as_str().to_owned(),
+        avatar_url: profile.avatar_url.as_str().to_owned(),
+        announcement: profile.announcement.as_str().to_owned(),
+        attributes: attributes
+            .map(|(name, value)| (name.as_str().to_owned(), value.as_str().to_owned()))
+            .collect(),
+    }
+}
+
+/// Sets the `original` of the repost in a reported message.
+fn fill_original(message: &mut v1::Message, original: OriginalCopy) {
+    let Some(Body::Content(content)) = &mut message.body else {
+        return;
+    };
+    let copied = v1::Content::decode(original.content).unwrap_or_default();
+    for attachment in &mut content.attachments {
+        if let Some(Kind::Repost(repost)) = &mut attachment.kind {
+            repost.original = Some(Box::new(v1::Message {
+                conversation_id: repost.conversation_id.clone(),
+                seq: repost.seq,
+                sender_id: original.sender.to_string(),
+                sent_at_ms: original.at.0,
+                body: Some(Body::Content(copied.clone())),
+                ..Default::default()
+            }));
+        }
+    }
 }
 
 fn reported_message(

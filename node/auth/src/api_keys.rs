@@ -166,6 +166,7 @@ struct Entry {
     expires_at: Option<toml::Value>,
     users: Option<Vec<String>>,
     conversations: Option<Vec<String>>,
+    tenant: Option<String>,
 }
 
 impl Entry {
@@ -192,7 +193,22 @@ impl Entry {
         let thumbprint = parse_hex(&self.sha256).ok_or("sha256 must have 64 hex digits")?;
         // What a retired key has set up outlasts its expiry.
         let expires_at = self.expires_at.filter(|_| !self.retired);
-        let restrictions = Restrictions::parse(expires_at, self.users, self.conversations)?;
+        let restrictions = Restrictions {
+            tenant: self.tenant,
+            ..Restrictions::parse(expires_at, self.users, self.conversations)?
+        };
+        if let Some(tenant) = &restrictions.tenant {
+            if !crate::identity::is_name(tenant) {
+                return Err("tenant must be the name of a tenant, such as \"acme\"");
+            }
+            let is_of_chat = |scope: &Scope| matches!(scope, Scope::ChatRead | Scope::ChatWrite);
+            if is_bound || !self.console_roles.is_empty() || !self.scopes.iter().all(is_of_chat) {
+                return Err(
+                    "a key with a tenant can have only the scopes chat.read and chat.write, and \
+                     no users, conversations or console_roles",
+                );
+            }
+        }
         Ok(ApiKey {
             name,
             scopes: self.scopes,
@@ -205,7 +221,7 @@ impl Entry {
 
 impl ApiKeys {
     /// Parses a file: an array `keys` of tables with `name`, `sha256` and `scopes`, and optionally
-    /// `console_roles`, `retired`, `expires_at`, `users` and `conversations`.
+    /// `console_roles`, `retired`, `expires_at`, `users`, `conversations` and `tenant`.
     ///
     /// # Errors
     /// [`ApiKeysError`].

@@ -32,6 +32,9 @@ pub enum Caller {
     User(Token),
     /// An application backend with an API key.
     Backend(ApiKey),
+    /// A customer's backend with a tenant key, and the prefix of that tenant's ids. It acts as any user of
+    /// the tenant, and all rules and limits of that user apply to it.
+    Tenant(ApiKey, Box<str>),
     /// An operator (admin or viewer) with a certificate.
     Operator(Identity),
     /// A process on the same machine that can access the node's own files.
@@ -59,6 +62,12 @@ pub enum AuthenticationError {
     /// The API key is unknown or was removed.
     #[error("this cluster does not know the API key")]
     UnknownApiKey,
+    /// The API key with this name is for a tenant that this cluster cannot have.
+    #[error(
+        "the tenant of the API key {0} is invalid; set cluster.tenant_separator, and name the tenant \
+         without it"
+    )]
+    InvalidTenant(String),
     /// This cluster has no keys to verify tokens.
     #[error("this cluster accepts no tokens: it has neither auth.jwks nor auth.issuers")]
     NoTokens,
@@ -113,6 +122,12 @@ pub enum Access {
 }
 
 impl Caller {
+    /// Whether the caller has the limits of a user by default: it has a token, or a tenant key.
+    #[must_use]
+    pub fn is_user(&self) -> bool {
+        matches!(self, Self::User(_) | Self::Tenant(..))
+    }
+
     /// Checks whether the caller may use the chat as this user, and on this device if the call
     /// names one.
     ///
@@ -135,6 +150,8 @@ impl Caller {
                 Some(users) if !users.contains(user_id) => Err(key.bound(OTHER_USER)),
                 _ => key.may(access),
             },
+            Self::Tenant(key, prefix) if user_id.starts_with(&**prefix) => key.may(access),
+            Self::Tenant(key, _) => Err(key.bound("this user is not of its tenant")),
             // An empty id must not match a session that has no user.
             Self::Console(session) if !user_id.is_empty() && session.user_id == user_id => Ok(()),
             Self::Console(_) => Err(AuthorizationError::Kind(
@@ -211,7 +228,7 @@ impl Caller {
                      certificate",
                 )),
             },
-            Self::User(_) | Self::Backend(_) => Err(AuthorizationError::Kind(
+            Self::User(_) | Self::Backend(_) | Self::Tenant(..) => Err(AuthorizationError::Kind(
                 "administration needs an admin certificate, not a token or an API key",
             )),
         }
@@ -230,9 +247,9 @@ impl Caller {
                 name: key.name.clone(),
                 scope: Scope::Users,
             }),
-            Self::User(_) | Self::Operator(_) | Self::Local => Err(AuthorizationError::Kind(
-                "managing users needs an API key with the scope users",
-            )),
+            Self::User(_) | Self::Tenant(..) | Self::Operator(_) | Self::Local => Err(
+                AuthorizationError::Kind("managing users needs an API key with the scope users"),
+            ),
         }
     }
 
@@ -249,9 +266,9 @@ impl Caller {
                 name: key.name.clone(),
                 scope: Scope::Moderation,
             }),
-            Self::User(_) | Self::Operator(_) | Self::Local => Err(AuthorizationError::Kind(
-                "moderation needs an API key with the scope moderation",
-            )),
+            Self::User(_) | Self::Tenant(..) | Self::Operator(_) | Self::Local => Err(
+                AuthorizationError::Kind("moderation needs an API key with the scope moderation"),
+            ),
         }
     }
 
@@ -265,9 +282,11 @@ impl Caller {
             // The console removes the content from what a developer reads.
             Self::Console(session) => require_any_role(session, &INSPECTORS),
             Self::Backend(key) => key.may(Access::Read),
-            Self::User(_) | Self::Operator(_) | Self::Local => Err(AuthorizationError::Kind(
-                "reading the messages of all users needs an API key with the scope chat.read",
-            )),
+            Self::User(_) | Self::Tenant(..) | Self::Operator(_) | Self::Local => {
+                Err(AuthorizationError::Kind(
+                    "reading the messages of all users needs an API key with the scope chat.read",
+                ))
+            }
         }
     }
 
@@ -277,7 +296,7 @@ impl Caller {
         match self {
             Self::Anyone => None,
             Self::User(token) => Some(&token.user_id),
-            Self::Backend(key) => Some(&key.name),
+            Self::Backend(key) | Self::Tenant(key, _) => Some(&key.name),
             Self::Operator(identity) => Some(&identity.name),
             Self::Local => Some("local"),
             Self::Console(session) => Some(&session.name),
@@ -405,6 +424,7 @@ pub struct Credentials {
     files: CredentialFiles,
     issuers: Issuers,
     api_keys: ArcSwap<LoadedFile<ApiKeys>>,
+    tenant_separator: Option<char>,
     session_keys_file: Option<PathBuf>,
     session_keys: ArcSwap<LoadedFile<Arc<SessionKeys>>>,
 }
@@ -418,10 +438,30 @@ impl Credentials {
         Ok(Self {
             issuers: Issuers::load(files.jwks.clone(), rules)?,
             api_keys: ArcSwap::from_pointee(load_api_keys(&files)?),
+            tenant_separator: None,
             session_keys_file: None,
             session_keys: ArcSwap::from_pointee(session_keys(None)?),
             files,
         })
+    }
+
+    /// Also accepts tenant keys, if the cluster has a separator of tenants.
+    #[must_use]
+    pub fn with_tenant_separator(mut self, separator: Option<char>) -> Self {
+        self.tenant_separator = separator;
+        self
+    }
+
+    /// The caller who uses an API key.
+    fn caller_of(&self, key: ApiKey) -> Result<Caller, AuthenticationError> {
+        match (&key.restrictions.tenant, self.tenant_separator) {
+            (None, _) => Ok(Caller::Backend(key)),
+            (Some(tenant), Some(separator)) if !tenant.contains(separator) => {
+                let prefix = format!("{tenant}{separator}");
+                Ok(Caller::Tenant(key, prefix.into()))
+            }
+            (Some(_), _) => Err(AuthenticationError::InvalidTenant(key.name)),
+        }
     }
 
     /// Also accepts the console's sessions that a key in this file has signed.
@@ -585,7 +625,9 @@ impl Credentials {
         let Some(key) = keys.and_then(|keys| keys.listed(digest)) else {
             return false;
         };
-        let caller = Caller::Backend(key.clone());
+        let Ok(caller) = self.caller_of(key.clone()) else {
+            return false;
+        };
         !key.restrictions.has_expired(now_s)
             && caller.may_chat_as(user_id, None, Access::Write).is_ok()
             && caller.may_use_conversation(conversation_id).is_ok()
@@ -621,7 +663,7 @@ impl Credentials {
         }
 
         if credential.starts_with(SECRET_PREFIX) {
-            return self.api_key(credential, now_s).map(Caller::Backend);
+            return self.caller_of(self.api_key(credential, now_s)?);
         }
         if self.issuers().is_empty() {
             return Err(AuthenticationError::NoTokens);
@@ -661,7 +703,7 @@ impl Credentials {
             Caller::User(_) if self.issuers().is_empty() => Err(AuthenticationError::NoTokens),
             Caller::User(token) if self.issuers.has_key_of(token) => Ok(()),
             Caller::User(_) => Err(TokenError::UnknownKey.into()),
-            Caller::Backend(key) => {
+            Caller::Backend(key) | Caller::Tenant(key, _) => {
                 let api_keys = self.api_keys.load();
 
                 // `has` compares the whole entry. So a change of its scopes or lists also ends the

@@ -31,6 +31,18 @@ const INBOX_TTL_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 const SCRUB_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
+/// The claims of OpenID Connect and of Entra ID that users, or their own admins, can usually change.
+const CHOSEN_CLAIMS: [&str; 8] = [
+    "preferred_username",
+    "upn",
+    "unique_name",
+    "nickname",
+    "name",
+    "given_name",
+    "family_name",
+    "username",
+];
+
 impl Config {
     /// Checks the fields of a node that creates the cluster.
     fn validate_founder(&self) -> Result<(), ConfigError> {
@@ -182,25 +194,64 @@ impl Config {
 
     /// A *tenant* is one customer of an app: the part of a user's id before the separator.
     /// `tenancy()` has no separator if the configured character is not allowed.
-    fn validate_tenants(&self) -> Result<(), ConfigError> {
+    pub(crate) fn validate_tenants(&self) -> Result<(), ConfigError> {
         let Some(separator) = self.cluster.tenant_separator else {
             return Ok(());
         };
-        let has_email_ids = self.auth.as_ref().is_some_and(|auth| {
-            let mut claims = auth.issuers.iter().map(|one| one.user_claim.as_deref());
-            auth.user_claim == "email" || claims.any(|claim| claim == Some("email"))
-        });
+        let has_email_ids = self.tenant_claims().any(|claim| claim == "email");
         let problem = if self.cluster.tenancy().separator().is_none() {
             format!("is {separator:?}, must be '.', '_' or '-'")
         } else if has_email_ids {
             "cannot be used with user_claim = \"email\": users would choose their tenant with \
-             their address; use a claim that your application assigns"
+             their address; use a claim that your application assigns, or give the issuer a \
+             user_prefix that begins with its tenant"
                 .to_owned()
         } else {
             return Ok(());
         };
         let field = "cluster.tenant_separator";
         Err(ConfigError::Invalid { field, problem })
+    }
+
+    /// The claims whose values begin with the tenant, because no `user_prefix` fixes it.
+    fn tenant_claims(&self) -> impl Iterator<Item = &str> {
+        let tenancy = self.cluster.tenancy();
+        self.auth.iter().flat_map(move |auth| {
+            let open = auth.issuers.iter().filter(move |issuer| {
+                let prefix = issuer.user_prefix.as_deref().unwrap_or_default();
+                tenancy.id_of(prefix).is_none()
+            });
+            let claims = open.filter_map(|issuer| issuer.user_claim.as_deref());
+            claims.chain([auth.user_claim.as_str()])
+        })
+    }
+
+    /// The settings of tokens that may put users into another tenant than their operator expects.
+    pub fn tenant_warnings(&self) -> Vec<String> {
+        let Some(separator) = self.cluster.tenant_separator else {
+            return Vec::new();
+        };
+        let chosen = self
+            .tenant_claims()
+            .filter(|claim| CHOSEN_CLAIMS.contains(claim));
+        let mut warnings = Vec::from_iter(chosen.map(|claim| {
+            format!(
+                "users may choose their tenant with the claim {claim}: use a claim that your \
+                 application assigns, or give the issuer a user_prefix that begins with its tenant"
+            )
+        }));
+        let issuers = self.auth.iter().flat_map(|auth| &auth.issuers);
+        for prefix in issuers.filter_map(|issuer| issuer.user_prefix.as_deref()) {
+            if let Some((tenant, rest)) = prefix.split_once(separator)
+                && rest.contains(separator)
+            {
+                warnings.push(format!(
+                    "the users with the user_prefix {prefix} are of the tenant {tenant}, which ends \
+                     at the first '{separator}': give each customer a name without that character"
+                ));
+            }
+        }
+        warnings
     }
 
     fn validate_tracing(&self) -> Result<(), ConfigError> {

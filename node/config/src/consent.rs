@@ -56,6 +56,8 @@ pub enum KindConfig {
     Direct,
     /// The posts of a user.
     Posts,
+    /// A thread. Users then reply in none, also if it exists.
+    Thread,
 }
 
 /// What users may do to strangers, and what they may create.
@@ -85,7 +87,7 @@ impl ConsentRules {
     /// configured ones.
     pub fn apply_to(caller: &Caller) -> bool {
         match caller {
-            Caller::User(_) | Caller::Console(_) | Caller::Anyone => true,
+            Caller::User(_) | Caller::Tenant(..) | Caller::Console(_) | Caller::Anyone => true,
             Caller::Backend(_) | Caller::Operator(_) | Caller::Local => false,
         }
     }
@@ -94,6 +96,12 @@ impl ConsentRules {
     /// authentication, only a configured budget applies.
     pub fn budget(&self, caller: &Caller) -> Option<u32> {
         Self::limit(caller, self.new_contacts_per_day, NEW_CONTACTS_DEFAULT)
+    }
+
+    /// The same for work that a user has left for later, in a cluster with or without authentication.
+    pub fn budget_of_users(&self, has_authentication: bool) -> Option<u32> {
+        let usual = has_authentication.then_some(NEW_CONTACTS_DEFAULT);
+        self.new_contacts_per_day.or(usual).filter(|max| *max > 0)
     }
 
     /// The same for the number of groups that a user may be in after a call of this caller.
@@ -108,7 +116,7 @@ impl ConsentRules {
 
     /// The limit for a caller. The default `usual` holds only for users with a token, and 0 means no limit.
     fn limit<N: Copy + Into<u64>>(caller: &Caller, configured: Option<N>, usual: N) -> Option<N> {
-        let limit = configured.or(matches!(caller, Caller::User(_)).then_some(usual));
+        let limit = configured.or(caller.is_user().then_some(usual));
         limit.filter(|max| Into::<u64>::into(*max) > 0 && Self::apply_to(caller))
     }
 
@@ -150,6 +158,11 @@ impl ConsentRules {
             _ => false,
         };
         self.reserved_kinds.iter().any(has_kind) && Self::apply_to(caller)
+    }
+
+    /// Whether this is a thread in which the caller may not reply, because the app has turned them off.
+    pub fn denies_replies(&self, caller: &Caller, id: &ConversationId) -> bool {
+        id.is_thread() && self.reserves_kind(ConversationKind::Thread) && Self::apply_to(caller)
     }
 
     /// Whether only application backends choose this id. Case does not matter, because `General`
@@ -212,7 +225,7 @@ impl ClientConfig {
 
         let kinds = self.reserved_kinds.iter().map(|kind| {
             twin!(kind, KindConfig => ConversationKind {
-                Group, Channel, Room, SupportTeam, Direct, Posts,
+                Group, Channel, Room, SupportTeam, Direct, Posts, Thread,
             })
         });
         Ok(ConsentRules {

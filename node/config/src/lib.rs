@@ -436,6 +436,14 @@ pub struct ClientConfig {
     /// Bytes that a user may store in a day, apart from files. 0: no limit. Application backends
     /// have no limit. The same on all nodes. Default: 100 MiB, in development mode no limit.
     pub stored_bytes_per_day: Option<u64>,
+    /// Streams that the users and tenant keys of one tenant may have on a node. 0, the default: no
+    /// limit. `UpdateTenant` overrides this and the next two for one tenant.
+    pub tenant_streams_max: u32,
+    /// Messages per second that they may send through a node. 0, the default: no limit.
+    pub tenant_sends_per_s: u32,
+    /// Bytes that they may store in a UTC day, including files. 0, the default: no limit. The same on
+    /// all nodes.
+    pub tenant_stored_bytes_per_day: u64,
     /// Whether `SearchProfiles` finds users unless their `searchable` says otherwise. The same on
     /// all nodes. Default: false.
     pub searchable: bool,
@@ -450,7 +458,8 @@ pub struct ClientConfig {
     pub reserved_attributes: Vec<String>,
     /// Calls of `Chat` that only application backends make, such as `AddMembers`. Default: none.
     pub reserved_calls: Vec<String>,
-    /// Kinds of conversations that only application backends begin. Default: none.
+    /// Kinds of conversations that only application backends begin. `thread` turns threads off for
+    /// users. Default: none.
     pub reserved_kinds: Vec<consent::KindConfig>,
     /// Beginnings of the group ids that only application backends choose. Default: none.
     pub reserved_prefixes: Vec<String>,
@@ -545,6 +554,9 @@ impl Default for ClientConfig {
             can_add: None,
             groups_max: None,
             stored_bytes_per_day: None,
+            tenant_streams_max: 0,
+            tenant_sends_per_s: 0,
+            tenant_stored_bytes_per_day: 0,
             searchable: false,
             new_contacts_per_day: None,
             reports_per_day: None,

@@ -94,7 +94,9 @@ impl MediaConfig {
         // `validate` limits `upload_bytes_max` to 5 GiB, so this cannot overflow.
         let usual = LARGEST_FILES_PER_DAY * self.upload_bytes_max;
         let bytes_per_day = match caller {
-            Caller::User(_) | Caller::Console(_) => self.upload_bytes_per_day.unwrap_or(usual),
+            Caller::User(_) | Caller::Tenant(..) | Caller::Console(_) => {
+                self.upload_bytes_per_day.unwrap_or(usual)
+            }
             // Authentication is off, so only a configured budget applies.
             Caller::Anyone => self.upload_bytes_per_day?,
             Caller::Backend(_) | Caller::Operator(_) | Caller::Local => return None,

@@ -149,7 +149,7 @@ impl RateLimits {
     /// Application backends and operators have no limits.
     pub fn rate(&self, what: RateLimitKey<'_>, caller: &Caller, id: &[u8]) -> Option<Rate> {
         let is_user = match caller {
-            Caller::User(_) | Caller::Console(_) => true,
+            Caller::User(_) | Caller::Tenant(..) | Caller::Console(_) => true,
             Caller::Anyone => false,
             Caller::Backend(_) | Caller::Operator(_) | Caller::Local => return None,
         };

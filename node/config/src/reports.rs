@@ -23,7 +23,7 @@ impl ReportRules {
     /// The number of reports that a caller may make in a day; `None`: no limit. Without
     /// authentication, only a configured budget applies.
     pub fn budget(&self, caller: &Caller) -> Option<u32> {
-        let usual = matches!(caller, Caller::User(_)).then_some(REPORTS_DEFAULT);
+        let usual = caller.is_user().then_some(REPORTS_DEFAULT);
         let budget = self.reports_per_day.or(usual);
         // 0 means no limit. `apply_to` exempts application backends and operators.
         budget.filter(|budget| *budget > 0 && ConsentRules::apply_to(caller))

@@ -48,6 +48,33 @@ fn tenant_separator_must_fit_ids_that_the_app_assigns() {
 }
 
 #[test]
+fn claim_that_users_choose_needs_a_prefix_that_fixes_the_tenant() {
+    let warnings = |claim: &str, prefix: &str| {
+        let issuer = format!(
+            "[[auth.issuers]]\nissuer = 'https://id.example'\naudiences = ['chat']\n\
+             user_claim = '{claim}'\nuser_prefix = '{prefix}'"
+        );
+        let text = format!("{MINIMAL}tenant_separator = '.'\n{issuer}");
+        let config: Config = toml::from_str(&text).expect("a configuration");
+        let checked = config.validate_tenants().map_err(|error| error.to_string());
+        checked.map(|()| config.tenant_warnings().concat())
+    };
+    assert_eq!(warnings("email", "acme.sso:"), Ok(String::new()));
+    assert_eq!(
+        warnings("preferred_username", "acme.sso:"),
+        Ok(String::new())
+    );
+    assert!(warnings("email", "sso:").is_err());
+    for (claim, prefix, says) in [
+        ("preferred_username", "", "may choose their tenant"),
+        ("sub", "acme.com.sso:", "of the tenant acme,"),
+    ] {
+        let warning = warnings(claim, prefix).expect("valid");
+        assert!(warning.contains(says), "{warning}");
+    }
+}
+
+#[test]
 fn invalid_backup_name_is_quoted_as_written() {
     let text = format!("{MINIMAL}[restore]\nstore = 'file:///backups'\nbackup = 'x'");
     let error = load(&text).expect_err("no cluster").to_string();

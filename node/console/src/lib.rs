@@ -59,6 +59,7 @@ pub struct Console {
     config: ConsoleConfig,
     cluster_name: String,
     node_id: u64,
+    has_tenants: bool,
     security: Arc<Security>,
     gateway: Arc<Gateway>,
     services: ConsoleServices,
@@ -74,7 +75,9 @@ unsafe impl Send for Console {}
 unsafe impl Sync for Console {}
 
 carillon_process::assert_shareable_fields! {
-    Console { config, cluster_name, node_id, security, gateway, services, admin, provider }
+    Console {
+        config, cluster_name, node_id, has_tenants, security, gateway, services, admin, provider
+    }
 }
 
 impl Console {
@@ -90,6 +93,7 @@ impl Console {
             config: config.console.clone(),
             cluster_name: config.cluster_name.clone(),
             node_id,
+            has_tenants: config.cluster.tenant_separator.is_some(),
             security,
             services: ConsoleServices::new(gateway.clone()),
             gateway,

@@ -73,6 +73,7 @@ impl Console {
             "methods": permissions::methods_of(session),
             "cluster_name": self.cluster_name,
             "node_id": self.node_id,
+            "has_tenants": self.has_tenants,
             "expires_at_ms": session.expires_at_s.saturating_mul(1_000),
             "login": session.login.to_string(),
         });

@@ -48,6 +48,7 @@ pub use crate::inbox::apply::entries::EXPIRED_TOGETHER;
 pub use crate::inbox::apply::unread::received;
 pub(crate) use crate::inbox::apply::unread::{InboxPlace, inbox_place};
 pub(crate) use crate::timeline::apply::sending::{check_send, check_sender};
+pub use crate::timeline::apply::writer::may_message;
 
 /// The maximum number of members of a group.
 pub const MEMBERS_MAX: u32 = 100_000;

@@ -73,6 +73,7 @@ pub use crate::shards::commands::{
 };
 pub use crate::shards::commands::{RoleStep, RunRoleStep};
 pub use crate::support::commands::ChangeSupport;
+pub use crate::tenancy::commands::{ChangeTenant, LimitRetention, TenantChange, TenantReport};
 pub use crate::threads::commands::BeginThread;
 pub use crate::tiers::commands::{MoveOffloadTimer, Offload, Rehydrate};
 pub use crate::timeline::commands::AdvanceOutbox;
@@ -81,10 +82,11 @@ pub use crate::timeline::commands::{
     SendMessage, UpdateReceipt,
 };
 use crate::users::AccountChange;
+use crate::users::budget::Expense;
 pub use crate::users::commands::{ApplyLedgerEntry, FinishLedgerEntry};
 pub use crate::users::commands::{
-    ChangeAccount, ChangeProfile, ChangeUserSettings, CountInvitations, DeleteDevice, SpendBudget,
-    UpdateDevice,
+    ChangeAccount, ChangeProfile, ChangeUserSettings, CountInvitations, CountMentions,
+    DeleteDevice, SpendBudget, UpdateDevice,
 };
 use crate::users::devices::{ConcurrentDevices, DeviceEvent};
 use crate::users::settings::UserSettings;
@@ -415,7 +417,10 @@ commands! {
         145 FinishLedgerEntry(entry) -> (), IS_REPEATABLE, MAY_USE_RESERVE;
         146 ChangeErasure(change) -> (), MAY_USE_RESERVE;
         147 UpdateFootprints(footprints) -> (), IS_REPEATABLE, IS_BULK;
+        160 ChangeTenant(change) -> (), MAY_USE_RESERVE;
+        161 LimitRetention(conversation) -> (), IS_BULK, MAY_USE_RESERVE;
         103 CloseIdempotencyKey() -> ();
+        157 CountMentions(user) -> ItemsAccepted;
     }
     // No release has this version yet. Only the tests of upgrades propose this command.
     since ClusterVersion::MAX.next() => {
@@ -440,27 +445,37 @@ pub fn version_with(known: ClusterVersion, command: &[u8]) -> ClusterVersion {
     if version >= ClusterVersion::MAX {
         return version;
     }
-    // While it decodes, the reader notes the version that the ids need. A `reply_permission` is a
-    // new field of older commands, so it is checked here.
+    // While it decodes, the reader notes the version that the ids need.
     let mut reader = Reader::without_contents("command", command);
-    let reply_permission = match reader.read() {
-        Ok(Command::CreateGroup(create)) => create.settings.reply_permission,
-        Ok(Command::ChangeGroup(ChangeGroup {
+    if reader
+        .read()
+        .is_ok_and(|command| has_field_of_version_2(&command))
+    {
+        reader.need_version(ClusterVersion::V2.0);
+    }
+    version.max(ClusterVersion(reader.needed_version()))
+}
+
+/// Whether a command of cluster version 1 has a field or a value that version 2 has added.
+fn has_field_of_version_2(command: &Command) -> bool {
+    match command {
+        Command::CreateGroup(create) => create.settings.reply_permission.is_some(),
+        Command::ChangeGroup(ChangeGroup {
             change: GroupChange::Settings(change),
             ..
-        })) => change.reply_permission,
-        Ok(Command::ChangeFollowers(ChangeFollowers {
+        }) => change.reply_permission.is_some(),
+        Command::ChangeFollowers(ChangeFollowers {
             change: FollowersChange::Rules {
                 reply_permission, ..
             },
             ..
-        })) => reply_permission,
-        _ => None,
-    };
-    if reply_permission.is_some() {
-        reader.need_version(ClusterVersion::V2.0);
+        }) => reply_permission.is_some(),
+        Command::SendMessage(send) => send.consenting.is_some(),
+        Command::SpendBudget(spend) => matches!(spend.expense, Expense::NotesReport(_)),
+        Command::CreateReport(report) => !report.originals.is_empty(),
+        Command::UpdateConversationState(update) => update.change.replaces_draft_at.is_some(),
+        _ => false,
     }
-    version.max(ClusterVersion(reader.needed_version()))
 }
 
 /// Whether an encoded command reports a new stream that may end the streams of the user's other

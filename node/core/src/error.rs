@@ -50,10 +50,14 @@ pub enum CommandError {
     #[error("the members and settings of this conversation are fixed; create a group instead")]
     #[codec(tag = 6)]
     NotAGroup,
-    /// The conversation is a room.
-    #[error("the messages of a room have no threads; quote the message with reply_to_seq instead")]
+    /// The conversation is a room, or has turned its threads off.
+    #[error("this conversation has no threads; quote the message with reply_to_seq instead")]
     #[codec(tag = 100)]
     NoThreads,
+    /// The mentions of a message need the answers of other shards. Clients never get this error.
+    #[error("the mentioned users were not asked for their consent; send the message again")]
+    #[codec(tag = 157)]
+    MentionsUnchecked,
     /// The position is beyond the last entry.
     #[error("the position is beyond the last entry, {end}; use a position up to it")]
     #[codec(tag = 7)]

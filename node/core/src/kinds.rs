@@ -116,6 +116,14 @@ pub(crate) fn allows_threads(id: &ConversationId, head: &ConversationHead) -> bo
     row_of_id(id).threads && row_of_head(head).threads
 }
 
+/// Whether strangers meet in it, so that a mention needs the consent of a first message. For a thread,
+/// pass its parent.
+#[inline]
+pub(crate) fn mentions_need_consent(id: &ConversationId, head: &ConversationHead) -> bool {
+    // These are the kinds whose messages are in feeds.
+    row_of_head(head).feeds || id.is_posts()
+}
+
 /// Whether its messages can have reactions and pins.
 pub(crate) fn allows_annotations(head: &ConversationHead) -> bool {
     row_of_head(head).annotations

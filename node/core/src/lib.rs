@@ -18,6 +18,7 @@
 //! - [`files`], [`schedule`]: uploads, and messages that are sent later.
 //! - [`notifications`], [`webhooks`]: what phones and the application backend are told.
 //! - [`moderation`], [`erasure`], [`explanation`]: the work of moderators and administrators.
+//! - [`tenancy`]: the budgets, the retention and the erasure of tenants.
 //! - [`jobs`], [`retries`], [`tiers`], [`shards`]: due work, repeated commands, the cold tier, and
 //!   splits.
 //!
@@ -62,6 +63,7 @@ pub mod retries;
 pub mod schedule;
 pub mod shards;
 pub mod support;
+pub mod tenancy;
 pub mod threads;
 pub mod tiers;
 pub mod timeline;

@@ -12,12 +12,14 @@ pub mod unrestricted {
     pub use crate::erasure::read::footprint_index::{left_at, stale_footprints};
     pub use crate::erasure::read::sent::messages_by_sender;
     pub use crate::moderation::read::messages::moderated_page;
-    pub use crate::moderation::read::reports::reported_messages;
+    pub use crate::moderation::read::reports::{reported_messages, reported_originals};
     pub use crate::timeline::read::entries::{edit_records, message, messages_page};
     pub use crate::timeline::read::pages::changes;
 }
 
-pub(crate) use self::unrestricted::{message, messages_page, reported_messages};
+pub(crate) use self::unrestricted::{
+    message, messages_page, reported_messages, reported_originals,
+};
 pub use crate::contacts::read::consent::{
     admission, blockers, needs_consent, other_groups, share_of_groups,
 };
@@ -76,6 +78,7 @@ pub(crate) use crate::notifications::read::sources::may_mention_all;
 pub use crate::notifications::read::sources::{NotificationSource, notification_source};
 pub use crate::shards::read::used_slots;
 pub use crate::support::read::{support, support_page};
+pub use crate::tenancy::read::{TenantItem, due_tenants, tenant, tenant_items, tenants};
 pub use crate::threads::read::inherited::access_epoch;
 pub use crate::tiers::read::{
     OffloadCriteria, OffloadTimer, RehydratedRanges, TieredView, conversations, due_offload_timers,

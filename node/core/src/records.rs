@@ -30,6 +30,7 @@ pub use crate::moderation::records::audit::AuditRecord;
 pub use crate::moderation::records::reports::{
     ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
 };
+use crate::moderation::reports::OriginalCopy;
 pub use crate::notifications::records::pending::{
     Attempt, MembersMarker, NotificationRecord, TargetProgress,
 };
@@ -39,7 +40,11 @@ pub use crate::retries::records::ExpiredSteps;
 pub use crate::schedule::records::ScheduledRecord;
 pub use crate::shards::records::{RoleRecord, ShardRole, SourceShard};
 pub use crate::support::records::SupportRecord;
-pub use crate::threads::records::{JoinedThread, ThreadRecord, ThreadSummary};
+pub use crate::tenancy::records::{
+    NodeStreams, TENANT_STREAMS_TTL_MS, TENANTS_SLOT, TenantBudgets, TenantErasure, TenantList,
+    TenantPosition, TenantRecord, TenantWalk, TenantWrites,
+};
+pub use crate::threads::records::{GuestRecord, JoinedThread, ThreadRecord, ThreadSummary};
 pub use crate::tiers::records::{OffloadedRangeRecord, SegmentUse};
 pub use crate::timeline::records::annotations::{
     AnnotationRecord, MessageAnnotations, OwnReactions, RevisionRecord,
@@ -47,10 +52,12 @@ pub use crate::timeline::records::annotations::{
 pub use crate::timeline::records::conversation::{
     AuthorRecord, ChangedMessage, ConversationHead, ConversationInfo, DedupRecord, Deletion,
     EDITS_MAX, EditRecord, Expires, LastMessage, MemberRecord, MembershipPeriod, MessageChanges,
-    MessageRecord, OutboxRecord, OwnerRecord, ReaderRecord,
+    MessageRecord, OutboxRecord, OwnerRecord, Reached, ReaderRecord,
 };
 pub use crate::users::records::accounts::{GroupCount, UserRecord};
-pub use crate::users::records::budget::{BudgetRecord, ContactedRecord, RecentGroup};
+pub use crate::users::records::budget::{
+    BudgetRecord, ContactedRecord, RecentGroup, RecentMentions,
+};
 pub use crate::users::records::devices::DeviceRecord;
 pub use crate::users::records::ledger::LedgerPosition;
 use crate::users::settings::UserSettings;
@@ -112,6 +119,7 @@ records! {
     InboxHead: "inbox head", plain: true;
     InboxRecord: "inbox entry";
     GroupCount: "count of groups", plain: true;
+    GuestRecord: "guest", plain: true;
     InvitationRecord: "invitation";
     InviteCodeRecord: "invite code";
     JoinRecord: "join request";
@@ -125,12 +133,14 @@ records! {
     NotificationRecord: "notification";
     OffloadedRangeRecord: "offloaded range", plain: true;
     SegmentUse: "segment use", plain: true;
+    OriginalCopy: "copy of an original";
     OutboxRecord: "outbox marker", plain: true;
     OwnReactions: "own reactions";
     OwnerRecord: "owner";
     PushDevices: "devices with push targets";
     PushTargetRecord: "push target";
     ReaderRecord: "reader", plain: true;
+    RecentMentions: "recent mentions";
     ReferenceRecord: "file reference", plain: true;
     Relation: "relation", plain: true;
     ReportRecord: "report";
@@ -144,6 +154,7 @@ records! {
     SourceShard: "source shard", plain: true;
     StatementRecord: "statement of a reporter";
     SupportRecord: "support";
+    TenantRecord: "tenant";
     ThreadRecord: "thread";
     TokenOwners: "token owners";
     UserRecord: "user";

@@ -74,7 +74,7 @@ use carillon_api::error::{Failure, Reason};
 use carillon_config::AuditConfig;
 use carillon_control::streams::Scheduler;
 use carillon_core::command::RoutedCommand;
-use carillon_core::{NodeId, ShardId};
+use carillon_core::{NodeId, ShardId, UserId};
 use carillon_media::{Files, Media};
 use carillon_ports::overload::OverloadMonitor;
 use carillon_ports::security::Security;
@@ -239,15 +239,17 @@ fn create_shared_parts(options: GatewayOptions) -> Streams {
     let call_log = admission::call_log::CallLog::new(node, tracer.clone());
     let admission = Admission::new(limits.clone(), options.security, audit, call_log);
     let admission = Arc::new(admission);
-    let accounts = Arc::new(Accounts {
+    let accounts = Accounts::new(
         node,
-        cluster: cluster.clone(),
-        calls: options.calls,
-        shards: shards.clone(),
-        cache: Arc::default(),
-    });
+        limits.clone(),
+        cluster.clone(),
+        options.calls,
+        shards.clone(),
+    );
+    let accounts = Arc::new(accounts);
     let intake = Arc::new(Intake {
         admission: admission.clone(),
+        tenants: accounts.tenants.clone(),
         shards: shards.clone(),
         filters: Filters::new(cluster.clone(), shards.clone()),
         reports: FilterReports::new(accounts.cache.active_users.clone(), metrics.clone()),
@@ -459,6 +461,11 @@ impl Gateway {
         &self.accounts
     }
 
+    /// Checks that a user id has a tenant, if the cluster has tenants, and is no pattern such as `acme.*`.
+    pub fn check_tenant_of(&self, user: &UserId) -> Result<(), Failure> {
+        tenants::tenant_of(self.limits.tenancy, user.as_str()).map(drop)
+    }
+
     /// The history generation of the cluster; empty while this node knows no cluster.
     pub fn history_generation(&self) -> String {
         self.cluster.meta().history_generation()
@@ -466,14 +473,14 @@ impl Gateway {
 
     /// Wakes streams to send pushed messages, stores their cursors, and ends them when the history
     /// generation changes, the cluster is demoted or the node is cut off, until the node stops. Also
-    /// follows the filters, and creates their reports.
+    /// follows the filters and the tenants, and creates the reports of filters.
     pub async fn run(self: Arc<Self>) {
         let rounds = self.live.push_rounds.clone().run();
         let positions = self.live.subscriptions.learn_positions();
         let demotions = self.streams.disconnect_on_demotion();
         // The pairs mean nothing: `join5` takes only five futures.
         futures_util::future::join5(
-            rounds,
+            futures_util::future::join(rounds, self.accounts.tenants.run()),
             self.streams.disconnect_on_history_change(),
             futures_util::future::join(demotions, self.streams.disconnect_cut_off()),
             futures_util::future::join(self.streams.store_cursors(), positions),

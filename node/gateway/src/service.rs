@@ -171,7 +171,10 @@ impl Dispatcher {
     async fn run_audited(&self, mut call: Call, request: Bytes) -> Result<Answer, Status> {
         // JSON may be larger than a request, so the guard has not checked this.
         request_size::check_bytes(request.len())?;
-        let acts_for_users = matches!(call.caller, Caller::Backend(_) | Caller::Console(_));
+        let acts_for_users = matches!(
+            call.caller,
+            Caller::Backend(_) | Caller::Tenant(..) | Caller::Console(_)
+        );
         let mut recorded = None;
         if acts_for_users || !call.method.is_of(CHAT) {
             // Boxed: otherwise each call would hold the memory of a record.
@@ -296,7 +299,7 @@ impl Dispatcher {
 
             // A read-only cluster rejects writes. The header names the history generation of the
             // client's data, and is rejected after a rewind such as a restore.
-            let is_user = matches!(caller, Caller::User(_) | Caller::Anyone);
+            let is_user = caller.is_user() || caller == Caller::Anyone;
             self.gateway.check_standby(method, is_user)?;
             history::check_header(&self.gateway.cluster, request.headers())?;
             self.acquire_quota(method, &caller, request)?;

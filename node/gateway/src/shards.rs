@@ -7,16 +7,13 @@
 use std::sync::Arc;
 
 use carillon_api::error::Failure;
-use carillon_core::command::{ChangeFile, CreateReport, RoutedCommand};
-use carillon_core::files::{FileChange, FileName};
-use carillon_core::moderation::reports::ProfileCopy;
+use carillon_core::command::RoutedCommand;
 use carillon_core::read::LargeGroupSummaries;
-use carillon_core::{CommandError, ConversationId, Seq, TimestampMs, UserId};
+use carillon_core::{ConversationId, Seq, UserId};
 use carillon_proto::v1;
 use carillon_routing::query::{self, MessageRef, TypedQuery};
 use carillon_routing::resolve::slot_of;
 use carillon_routing::router::Router;
-use prost::Message as _;
 use tokio::time::Instant;
 
 use crate::admission::work;
@@ -76,40 +73,6 @@ impl Shards {
         let answers = self.router.ask_shards(refs, slot_of, deadline, ask);
         let answers = answers.await?.into_iter();
         Ok(answers.flat_map(|(_, summaries)| summaries).collect())
-    }
-
-    /// Creates a report of a user or a filter. Adds the profile of the reported user to `command`.
-    /// Returns a rejection as the inner error, because the caller retries after `CopiesUnpaid`.
-    /// It names the size of the copied messages, which the reporter's storage budget pays.
-    pub async fn create_report(
-        &self,
-        mut command: CreateReport,
-        deadline: Instant,
-    ) -> Result<Result<(), CommandError>, Failure> {
-        if let Some(user) = command.subject.user() {
-            let query = query::Users::of(vec![user.clone()]);
-            let found = self.query(query, deadline).await?.pop();
-            let profile = found.and_then(|user| user.profile);
-            command.profile = profile.map(|profile| {
-                Box::new(ProfileCopy {
-                    changed_at: TimestampMs(profile.changed_at_ms),
-                    encoded: profile.encode_to_vec().into(),
-                })
-            });
-            // The report shows the avatar, so it needs its own reference to that file. Otherwise
-            // the reported user could have the file deleted by changing the avatar.
-            if let Some(file) = command.profile.as_deref().and_then(ProfileCopy::avatar) {
-                let change = FileChange::Refer {
-                    holder: command.subject.holder(),
-                    by: user.clone(),
-                    name: FileName::default(),
-                };
-                let refer = ChangeFile { file, change };
-                // A deleted avatar must not prevent the report.
-                let _ = self.router.command(&refer, deadline).await?;
-            }
-        }
-        Ok(self.router.command(&command, deadline).await?)
     }
 
     /// Reads a conversation that the user may see.

@@ -81,16 +81,24 @@ impl Field {
     }
 }
 
-/// The tenant of a user id or a group id.
+/// The tenant of a user id or a group id. Rejects `acme.*`, which looks like all users of a tenant.
 pub(crate) fn tenant_of(tenancy: Tenancy, id: &str) -> Result<Tenant<'_>, Failure> {
-    tenancy.tenant_of(id).ok_or_else(|| {
+    let tenant = tenancy.tenant_of(id).ok_or_else(|| {
         let separator = tenancy.separator().unwrap_or_default();
         let message = format!(
             "the id {id} has no tenant; begin it like acme{separator}, with 1 to \
              {TENANT_BYTES_MAX} characters of a group id before the first '{separator}'"
         );
         Failure::new(Reason::InvalidId, message).with("field", "tenant")
-    })
+    })?;
+    if tenancy.separator().is_some() && id.strip_prefix(tenant.prefix()) == Some("*") {
+        let message = format!(
+            "{id} is a pattern, but this call needs one id; for a whole tenant, use the calls \
+             UpdateTenant and EraseTenant of carillon.v1.Backend"
+        );
+        return Err(Failure::new(Reason::InvalidId, message).with("field", "tenant"));
+    }
+    Ok(tenant)
 }
 
 /// Checks the user of a call of `Chat`, and all ids in its request.

@@ -91,6 +91,17 @@ pub(super) fn overrides(info: &FileInfo) -> Vec<(String, String)> {
     ]
 }
 
+/// The name under which a file with this name is saved. It replaces the characters of a path, and the
+/// marks of text direction that can show "exe" as another extension.
+pub fn saved_name(name: &str) -> String {
+    let misleads = |character: char| {
+        character.is_control()
+            || matches!(character, '/' | '\\' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+            || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}')
+    };
+    name.replace(misleads, "_")
+}
+
 /// The `content-disposition` of RFC 6266.
 fn disposition(mime_type: &str, name: &str) -> String {
     let is_playable = mime_type.starts_with("audio/") || mime_type.starts_with("video/");
@@ -100,14 +111,7 @@ fn disposition(mime_type: &str, name: &str) -> String {
     if name.is_empty() {
         return kind.to_owned();
     }
-    // Replace the characters of a path, and the marks of text direction that can show "exe" as
-    // another extension.
-    let misleads = |character: char| {
-        character.is_control()
-            || matches!(character, '/' | '\\' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-            || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}')
-    };
-    let name = name.replace(misleads, "_");
+    let name = saved_name(name);
     // `filename` is an ASCII fallback for clients that do not know the encoded `filename*`.
     // A quote would end the value, and some browsers decode percent signs in it.
     let needs_encoding = |character: char| !character.is_ascii() || matches!(character, '"' | '%');

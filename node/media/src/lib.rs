@@ -39,6 +39,7 @@ use tokio::time::timeout;
 pub use crate::collector::COLLECT_INTERVAL;
 pub use crate::files::{Files, Purge};
 use crate::headers::FileType;
+pub use crate::headers::saved_name;
 use crate::local::LocalFiles;
 use crate::s3::S3Signer;
 

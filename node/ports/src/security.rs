@@ -84,7 +84,12 @@ impl Security {
                 let tls = tls.map(|tls| tls.reached_at(&config.peer_address()));
                 let credentials = Credentials::load(auth.files(), auth.rules())
                     .and_then(|credentials| credentials.with_issuers(auth.issuer_settings()));
-                let credentials = credentials.context("configuration section auth")?;
+                let credentials = credentials
+                    .context("configuration section auth")?
+                    .with_tenant_separator(config.cluster.tenant_separator);
+                for warning in config.tenant_warnings() {
+                    tracing::warn!("{warning}");
+                }
                 let credentials =
                     credentials.with_session_keys(config.console.session_keys.clone());
                 Some(SecurityState {
@@ -358,7 +363,7 @@ impl TrustedKeys for Security {
 /// The credential to store in a record that acts after the call.
 pub fn credential_of(caller: &Caller) -> Credential {
     match caller {
-        Caller::Backend(key) => Credential::ApiKey(key.thumbprint.short()),
+        Caller::Backend(key) | Caller::Tenant(key, _) => Credential::ApiKey(key.thumbprint.short()),
         Caller::User(token) => Credential::Token {
             issuer: token.signing_key.issuer,
             thumbprint: token.signing_key.thumbprint,

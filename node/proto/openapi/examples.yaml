@@ -216,3 +216,11 @@
 - DeleteUser: {user_id: mallory}
 - EraseUser: {user_id: mallory}
 - GetErasure: {user_id: mallory}
+
+# Tenants. The test sends these to a node with a separator.
+- UpdateTenant: {tenant: acme, budgets: {streams_max: 1000, sends_per_s: 100}, retention_days: 90}
+- ListTenants: {}
+- GetTenant: {tenant: acme, with_counts: true}
+- ListTenantUsers: {tenant: acme}
+- ListTenantConversations: {tenant: acme}
+- EraseTenant: {tenant: acme}

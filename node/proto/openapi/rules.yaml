@@ -24,6 +24,7 @@ types:
   user_id: {pattern: '[!-+\-.0-~]{1,<USER_ID_BYTES_MAX>}'}
   id: {pattern: '[A-Za-z0-9._@+=-]{1,<ID_BYTES_MAX>}'}
   group_id: {pattern: '[A-Za-z0-9._-]{1,<ID_BYTES_MAX>}'}
+  tenant: {pattern: '[A-Za-z0-9._-]{1,<TENANT_BYTES_MAX>}'}
   posts_id: {pattern: 'posts:<user_id>'}
   # The id of a thread's parent follows this.
   thread_prefix: {pattern: 'thread:[1-9][0-9]{0,14},'}
@@ -203,7 +204,11 @@ messages:
   ListConversationsRequest: {which: any, filter: any, changed_after: nonempty change_token}
   MarkReadRequest: {conversation_id: required conversation_id, read_seq: any}
   HideConversationRequest: {conversation_id: required id_with_row}
-  UpdateConversationStateRequest: {conversation_id: required conversation_id, notifications: any, draft: any}
+  UpdateConversationStateRequest:
+    conversation_id: required conversation_id
+    notifications: any
+    draft: any
+    replaces_draft_at_ms: any
   NotificationSetting: {level: any, until_ms: time}
   Draft: {text: max=DRAFT_BYTES_MAX, reply_to_seq: max=NUMBER_MAX, updated_at_ms: any}
 
@@ -220,16 +225,16 @@ messages:
     avatar_url: max=AVATAR_URL_BYTES_MAX
     announcement: max=ANNOUNCEMENT_BYTES_MAX
     attributes: max=ATTRIBUTES_BYTES_MAX
-    send_permission: any
-    add_members_permission: any
+    send_permission: except=GROUP_PERMISSION_NOBODY
+    add_members_permission: except=GROUP_PERMISSION_NOBODY
     history_visibility: any
     large_group_threshold: max=LARGE_GROUP_THRESHOLD
     join_rule: any
     retention_days: any
     retention_entries: any
     slow_mode_s: max=SLOW_MODE_SECONDS_MAX
-    mention_all_permission: any
-    list_members_permission: any
+    mention_all_permission: except=GROUP_PERMISSION_NOBODY
+    list_members_permission: except=GROUP_PERMISSION_NOBODY
     reply_permission: any
   GetConversationRequest: {conversation_id: required conversation_id}
   UpdateConversationRequest: {conversation_id: required conversation_id, update: any}
@@ -338,6 +343,12 @@ messages:
   DeleteUserRequest: {user_id: required user_id}
   EraseUserRequest: {user_id: required user_id}
   GetErasureRequest: {user_id: required user_id}
+  GetTenantRequest: {tenant: required tenant}
+  ListTenantUsersRequest: {tenant: required tenant}
+  ListTenantConversationsRequest: {tenant: required tenant}
+  UpdateTenantRequest: {tenant: required tenant, budgets: any, retention_days: any}
+  TenantBudgets: {streams_max: any, sends_per_s: any, stored_bytes_per_day: any}
+  EraseTenantRequest: {tenant: required tenant}
   SignOutUserRequest: {user_id: required user_id}
   RevokeTokensRequest:
     user_id: required user_id

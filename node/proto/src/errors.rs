@@ -124,7 +124,8 @@ reasons! {
             "the recipient has blocked the caller ([contacts](../chat/contacts.md))";
         Banned = "BANNED": PermissionDenied, Once("`until_ms` has passed"),
             "the application backend has banned the caller; the text has its reason (`until_ms`; \
-             absent: until `ReactivateUser`)";
+             absent: until `ReactivateUser`), or has [suspended](../chat/tenants.md#suspend-a-tenant) \
+             their tenant";
         UserDeleted = "USER_DELETED": PermissionDenied, No,
             "the application backend has deleted the caller";
         ProfileFieldLocked = "PROFILE_FIELD_LOCKED": PermissionDenied, No,
@@ -170,7 +171,8 @@ reasons! {
 
         NotAGroup = "NOT_A_GROUP": FailedPrecondition, No,
             "the call does not apply to this kind of conversation: for example, a direct \
-             conversation has no members to change, and the messages of a room have no threads";
+             conversation has no members to change; the messages of a room have no threads, nor have \
+             those of a conversation or an app that has turned threads off";
         MessageDeleted = "MESSAGE_DELETED": FailedPrecondition, No,
             "a deleted message cannot be edited, pinned or reacted to";
         ChangeWindowExpired = "CHANGE_WINDOW_EXPIRED": FailedPrecondition, No,
@@ -227,8 +229,8 @@ reasons! {
             "the [cold tier](../operate/cold-tier.md) has lost a file with these old messages. \
              Other messages are available (`segment`)";
         ErasureRunning = "ERASURE_RUNNING": FailedPrecondition,
-            Once("`GetErasure` no longer shows the state `RUNNING`"),
-            "the [erasure](../operate/erase-user.md) of the user still deletes their data";
+            Once("`GetErasure` or `GetTenant` no longer shows the state `RUNNING`"),
+            "the [erasure](../operate/erase-user.md) of the user or the tenant still deletes their data";
         UpgradeNotFinalized = "UPGRADE_NOT_FINALIZED": FailedPrecondition,
             Once("the upgrade is finalized"),
             "the cluster's version does not support this yet, because nodes of the previous \
@@ -249,7 +251,7 @@ reasons! {
             "a read position beyond the conversation's end (`end`)";
 
         QuotaReached = "QUOTA_REACHED": ResourceExhausted, No,
-            "something is full: with this request, a message, a conversation or a user would \
+            "something is full: with this request, a message, a conversation, a user or a tenant would \
              exceed a [limit](limits.md) (`limit`, `max`); a daily budget is whole again at \
              `until_ms`";
         RateLimited = "RATE_LIMITED": ResourceExhausted, After(100),

@@ -19,6 +19,10 @@ impl From<OperationError> for Failure {
                     format!("{message}; it may still be applied, so retry with the same ids");
                 Self::new(Reason::Timeout, message).with("shard", shard)
             }
+            OperationError::ReadTimeout { shard } => {
+                let message = format!("{message}; try again");
+                Self::new(Reason::Timeout, message).with("shard", shard)
+            }
             OperationError::OutcomeUnknown { shard } => {
                 let message = format!("{message}; read the state, or retry with the same ids");
                 Self::new(Reason::Timeout, message).with("shard", shard)

@@ -44,6 +44,12 @@ pub enum OperationError {
         /// The shard.
         shard: u32,
     },
+    /// No leader answered a query in time.
+    #[error("shard {shard} did not answer the read before the deadline")]
+    ReadTimeout {
+        /// The shard.
+        shard: u32,
+    },
     /// The answer to an attempt was lost, and the shard could not repeat it. The command may have
     /// been executed, at most once.
     #[error("the answer of shard {shard} was lost, so the outcome is unknown")]

@@ -39,9 +39,10 @@ use carillon_core::read::{
     self, LargeGroupSummaries, LargeGroupSummary, PageStart, RowCursor, RowFilter,
 };
 use carillon_core::records::{
-    ErasureProgress, FileRecord, FiltersRecord, InviteCodeRecord, PushTargetRecord,
+    ErasureProgress, FileRecord, FiltersRecord, InviteCodeRecord, PushTargetRecord, TenantList,
+    TenantPosition, TenantRecord,
 };
-use carillon_core::tenants::Tenancy;
+use carillon_core::tenants::{Tenancy, TenantId};
 use carillon_core::tiers::SegmentId;
 use carillon_core::timeline::annotations::Revision;
 use carillon_core::users::credential::Credential;
@@ -636,6 +637,14 @@ queries! {
             has_more_inboxes: bool,
         } -> ResumeAnswer;
 
+        /// Whether a message of the sender would reach the other user of a direct conversation.
+        164 MayMessage(conversation) {
+            conversation: ConversationId,
+            sender: UserId,
+            /// That user's setting.
+            can_message: Who,
+        } -> bool;
+
         /// The time of the last entry of the ledger that a user's state has.
         170 LedgerPosition(user) {
             user: UserId,
@@ -678,6 +687,33 @@ queries! {
         177 UnfinishedErasures(slot) {
             slot: Slot,
         } -> read::UnfinishedErasures;
+
+        /// The records of tenants, in their order. `slot` is that of all tenants.
+        180 Tenants(slot) {
+            slot: Slot,
+            tenants: Vec<TenantId>,
+        } -> Vec<TenantRecord>;
+
+        /// Some tenants whose walk is due. `slot` is that of all tenants.
+        181 DueTenants(slot) {
+            slot: Slot,
+            now: TimestampMs,
+        } -> Vec<(TenantId, TenantRecord)>;
+
+        /// The first tenants that have a user or a record in a range of slots.
+        182 TenantsOfSlots(slots) {
+            slots: SlotRange,
+            tenancy: Tenancy,
+            page: PageRequest<TenantId>,
+        } -> Vec<TenantId>;
+
+        /// The first users or conversations of a tenant in a range of slots.
+        183 TenantItems(slots) {
+            slots: SlotRange,
+            tenant: TenantId,
+            list: TenantList,
+            page: PageRequest<TenantPosition>,
+        } -> Vec<read::TenantItem>;
 
         /// Like [`RewriteSegments`], for a part of that work.
         172 CompactSegments(slots) {

@@ -400,9 +400,13 @@ impl Router {
         } else {
             OperationScope::Slot(slot)
         };
-        self.call(shard, scope, Payload::Query(query), None, deadline)
-            .await?
-            .into_answer()
+        let call = self.call(shard, scope, Payload::Query(query), None, deadline);
+        match call.await {
+            Err(OperationError::DeadlineExceeded { shard }) => {
+                Err(OperationError::ReadTimeout { shard })
+            }
+            response => response?.into_answer(),
+        }
     }
 
     async fn call(

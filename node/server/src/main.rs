@@ -229,7 +229,7 @@ fn check(arguments: &Arguments, mode: Mode, known: &KnownCluster) -> anyhow::Res
             "warning: {problem}; notifications that need this key wait until it is usable"
         ));
     }
-    for problem in key_problems {
+    for problem in key_problems.into_iter().chain(config.tenant_warnings()) {
         stderr::print(format!("warning: {problem}"));
     }
     stderr::flush();

@@ -112,7 +112,7 @@ impl Replica {
                     user: user.as_bytes(),
                     inbox_seq: inbox_seq.0,
                     unread: state.row.unread,
-                    mentions: state.row.mentions,
+                    mentions: state.row.all_mentions(),
                 };
                 let subject = conversation_state(conversation, state).encode_to_vec();
                 self.push_entry(EntryKind::State, &subject.into(), [target].into_iter());

@@ -27,14 +27,16 @@ use carillon_core::files::{CONTENT_FILES_MAX, FileChange, Holder, named_files};
 use carillon_core::jobs::timers::Timer;
 use carillon_core::jobs::{DueJob, Job, Priority};
 use carillon_core::keys::UserKeys;
-use carillon_core::records::{ScheduledRecord, UserRecord};
+use carillon_core::records::{ScheduledRecord, TENANTS_SLOT, UserRecord};
 use carillon_core::schedule::ScheduleChange;
+use carillon_core::tenants::Tenancy;
 use carillon_core::users::credential::TrustedKeys;
 use carillon_core::{ClientMessageId, CommandError, ConversationId, TimestampMs, UserId, read};
 use carillon_media::Files;
 use carillon_process::task;
 use carillon_routing::first_message::FirstMessageRules;
 use carillon_routing::operation::{CommandResult, OperationError};
+use carillon_routing::query;
 use carillon_routing::router::Router;
 use carillon_store::{ShardReader, unless_bad_block};
 use carillon_worker::{Claim, ShardJobs};
@@ -109,8 +111,9 @@ pub struct Timers {
     router: Arc<Router>,
     files: Arc<Files>,
     keys: Arc<dyn TrustedKeys>,
-    /// The `can_message` of users who have not chosen one.
-    default_can_message: Who,
+    /// The rules for the scheduled messages of users.
+    rules: FirstMessageRules,
+    tenancy: Tenancy,
 }
 
 impl Timers {
@@ -119,13 +122,15 @@ impl Timers {
         router: Arc<Router>,
         files: Arc<Files>,
         keys: Arc<dyn TrustedKeys>,
-        default_can_message: Who,
+        rules: FirstMessageRules,
+        tenancy: Tenancy,
     ) -> Self {
         Self {
             router,
             files,
             keys,
-            default_can_message,
+            rules,
+            tenancy,
         }
     }
 
@@ -225,6 +230,20 @@ impl Timers {
         self.router.command(command, deadline).await
     }
 
+    /// Whether the tenant of a user is known to be suspended. A shard that does not answer must not stop
+    /// the messages of all tenants.
+    async fn is_suspended(&self, user: &UserId) -> bool {
+        let Some(tenant) = self.tenancy.id_of(user.as_str()) else {
+            return false;
+        };
+        let (slot, tenants) = (TENANTS_SLOT, vec![tenant]);
+        let deadline = Instant::now() + SHARD_LIMIT;
+        let answer = self
+            .router
+            .query(query::Tenants { slot, tenants }, deadline);
+        matches!(answer.await, Ok(Ok(records)) if records.iter().any(|record| record.is_suspended))
+    }
+
     /// Sends a scheduled message for its sender, and stores the result.
     ///
     /// An error means that the result is unknown, so the timer runs again. That is safe: the
@@ -246,6 +265,10 @@ impl Timers {
             || !self.keys.trusts(credential, user, Some(conversation));
         let sent = match sender.account.check(now()) {
             Err(error) => Err(error),
+            Ok(()) if self.is_suspended(user).await => Err(CommandError::Banned {
+                until: None,
+                reason: Default::default(),
+            }),
             Ok(()) if is_revoked => Err(CommandError::CredentialRevoked),
             Ok(()) => {
                 // Files get their references before the message that uses them is stored.
@@ -274,16 +297,12 @@ impl Timers {
                     // With a time, the conversation would reject a retry that it may no longer
                     // recognise.
                     first_attempt: None,
-                };
-                let rules = FirstMessageRules {
-                    default_can_message: self.default_can_message,
-                    // The sender's budget of new contacts, and whether only the backend may begin
-                    // the conversation, were checked when the message was scheduled.
-                    new_contacts_per_day: None,
-                    is_reserved: false,
+                    consenting: None,
                 };
                 let deadline = Instant::now() + SHARD_LIMIT;
-                self.router.send_message(message, rules, deadline).await?
+                self.router
+                    .send_message(message, self.rules, deadline)
+                    .await?
             }
         };
 

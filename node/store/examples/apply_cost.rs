@@ -192,6 +192,7 @@ impl Bench {
                 can_message: Some(Who::Everyone),
                 expiry: None,
                 first_attempt: None,
+                consenting: None,
             };
             sends[shard_of(group.id.slot())].push(message.encoded());
         }

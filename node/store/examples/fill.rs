@@ -207,6 +207,7 @@ fn history(number: u64, now: TimestampMs, words: &[&str]) -> MemoryView {
             can_message: Some(Who::Everyone),
             expiry: None,
             first_attempt: None,
+            consenting: None,
         };
         team.store(time(index), to, send.into(), index <= expired);
         if index == expired {

@@ -1,10 +1,11 @@
 //! Tenants: the customers of one app, whose users never reach each other (decision 0125).
 //!
-//! A tenant is a prefix of ids. It has no record. With the separator `.`, the user `acme.ann` and
+//! A tenant is a prefix of ids. It needs no creation. With the separator `.`, the user `acme.ann` and
 //! the group `acme.team` are of the tenant `acme.`.
 //!
 //! Invariant: all users of a conversation are of its tenant. Only broadcasts span tenants.
 
+use std::borrow::Borrow;
 use std::fmt;
 
 use carillon_codec::{Decode, Encode};
@@ -28,7 +29,55 @@ pub struct Tenancy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tenant<'a>(&'a str);
 
+/// An owned [`Tenant`], for records and requests. It is never empty, and sorts like its keys.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Encode)]
+#[codec(check = TenantId::check)]
+pub struct TenantId {
+    prefix: String,
+}
+
+impl TenantId {
+    /// The tenant whose ids begin with exactly this name and separator.
+    pub fn from_prefix(prefix: &str) -> Option<TenantId> {
+        let tenancy = Tenancy::with_separator(prefix.chars().next_back()?)?;
+        let is_whole = tenancy.tenant_of(prefix)?.prefix() == prefix;
+        let prefix = prefix.to_owned();
+        is_whole.then_some(TenantId { prefix })
+    }
+
+    /// The name with the separator.
+    pub fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
+    /// The name without the separator.
+    pub fn name(&self) -> &str {
+        &self.prefix[..self.prefix.len() - 1]
+    }
+
+    fn check(&self) -> Result<(), &'static str> {
+        let valid = TenantId::from_prefix(&self.prefix).map(drop);
+        valid.ok_or("the text is no prefix of a tenant")
+    }
+}
+
+impl Borrow<str> for TenantId {
+    fn borrow(&self) -> &str {
+        &self.prefix
+    }
+}
+
 impl Tenancy {
+    /// The tenant with this name; none if the name is invalid, or the cluster has no tenants.
+    pub fn named(self, name: &str) -> Option<TenantId> {
+        TenantId::from_prefix(&format!("{name}{}", self.separator()?))
+    }
+
+    /// The tenant of a user id or a group id; none in a cluster without tenants.
+    pub fn id_of(self, id: &str) -> Option<TenantId> {
+        TenantId::from_prefix(self.tenant_of(id)?.prefix())
+    }
+
     /// The tenancy with this separator; none unless it is `.`, `_` or `-`.
     pub fn with_separator(separator: char) -> Option<Tenancy> {
         let byte = u8::try_from(separator).ok()?;

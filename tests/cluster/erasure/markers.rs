@@ -274,7 +274,21 @@ async fn write_groups(cluster: &Cluster, marked: &mut Marked) -> Result<()> {
         "kind": "CONVERSATION_KIND_SUPPORT_TEAM",
     });
     call!(bo, FollowRequest, {"user_id": "cy"});
-    cy.send("posts:cy", text(said.clone())).await?;
+    let post = cy.send("posts:cy", text(said.clone())).await?.seq;
+    // These reports are not about Cy. They copy Cy's texts of a group, and the original of a repost.
+    for group in ["of-cy", "of-bo"] {
+        call!(bo, CreateReportRequest, {
+            "request_id": group, "conversation_id": group, "reason": "REPORT_REASON_SPAM",
+        });
+    }
+    let repost = call!(bo, SendMessageRequest, {
+        "conversation_id": "posts:bo", "client_message_id": "p",
+        "content": {"attachments": [{"fallback": "Repost", "repost": {"conversation_id": "posts:cy", "seq": post}}]},
+    });
+    call!(api(cluster, "di")?, CreateReportRequest, {
+        "request_id": "r", "conversation_id": "posts:bo", "user_id": "bo", "seqs": [repost.seq],
+        "reason": "REPORT_REASON_SPAM",
+    });
     cy.send(SUPPORT, text(said.clone())).await?;
     call!(cy, CloseSupportConversationRequest, {"conversation_id": SUPPORT});
     call!(cy, RateSupportConversationRequest, {

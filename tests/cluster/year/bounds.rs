@@ -125,8 +125,10 @@ fn key_bounds(live: &Ledger) -> Vec<(u8, &'static str, u64)> {
         STEP => steps,
         // These users create none.
         CHANNEL | POPULAR | INVITATION | BLOCKER | BLOCKED | SUPPORT | QUEUED => 0,
+        GUEST | RECENT_MENTIONS | REPORTED_ORIGINAL => 0,
         WEBHOOK | WEBHOOK_INBOX | WEBHOOK_REPORT | DEAD_LETTER => 0,
         SOURCE_ROLE | SOURCE_SHARD | STAGED => 0,
+        TENANT | TENANT_WALK => 0,
     }
 }
 

@@ -146,22 +146,20 @@ pub fn relay_seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Builds a query of a kind byte by byte. Each is the first one that the decoder does not reject.
+/// Builds a query of a kind byte by byte. Each is the first one with which the query can end.
 fn shortest_query(tag: u8) -> Vec<u8> {
-    let decode = |bytes: &[u8]| Query::decode(&Bytes::copy_from_slice(bytes));
-    let truncated = decode(&[]).expect_err("a query has a tag").why;
-    let mut query = vec![tag];
-    while decode(&query).is_err() {
-        query = (0..=u8::MAX)
-            .map(|byte| joined(&[&query, &[byte]]))
-            .find(|longer| {
-                decode(longer)
-                    .err()
-                    .is_none_or(|error| error.why == truncated)
-            })
-            .expect("some byte continues a query");
+    fn complete(query: Vec<u8>) -> Option<Vec<u8>> {
+        let decode = |bytes: &[u8]| Query::decode(&Bytes::copy_from_slice(bytes));
+        let truncated = decode(&[]).expect_err("a query has a tag").why;
+        match decode(&query) {
+            Ok(_) => Some(query),
+            Err(error) if error.why == truncated => {
+                (0..=u8::MAX).find_map(|byte| complete(joined(&[&query, &[byte]])))
+            }
+            Err(_) => None,
+        }
     }
-    query
+    complete(vec![tag]).expect("some bytes are a query")
 }
 
 /// A received snapshot has the announced files, and a rejected one leaves none. The input is a

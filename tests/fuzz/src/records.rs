@@ -46,7 +46,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     SupportRecord UserRecord UserSettings WebhookRecord ContactedRecord
     GroupCount ThreadRecord JoinedThread
     ReportRecord ReportedMessageRecord ReporterRecord StatementRecord
-    FileRecord ReferenceRecord SegmentUse
+    FileRecord ReferenceRecord SegmentUse TenantRecord
     RoleRecord SourceShard PushDevices PushTargetRecord TokenOwners NotificationRecord
     MembersMarker SourceQuery SummaryQuery LargeGroupSummary Question Explanation
 };

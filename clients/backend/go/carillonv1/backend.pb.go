@@ -397,7 +397,7 @@ func (x WebhookResult_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WebhookResult_Outcome.Descriptor instead.
 func (WebhookResult_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{56, 0}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{73, 0}
 }
 
 type RecentError_Kind int32
@@ -465,7 +465,7 @@ func (x RecentError_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RecentError_Kind.Descriptor instead.
 func (RecentError_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{59, 0}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{76, 0}
 }
 
 // A user as the application backend sees them.
@@ -2634,6 +2634,1062 @@ func (x *Erasure) GetDeadlineMs() int64 {
 	return 0
 }
 
+// One customer of the app: all users and conversations whose ids begin with its name and the separator.
+type Tenant struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its name, without the separator.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Its own budgets. An absent one is the default of the nodes.
+	Budgets *TenantBudgets `protobuf:"bytes,2,opt,name=budgets,proto3" json:"budgets,omitempty"`
+	// The budgets that apply on the answering node: its own, or else the defaults. All are present.
+	EffectiveBudgets *TenantBudgets `protobuf:"bytes,3,opt,name=effective_budgets,json=effectiveBudgets,proto3" json:"effective_budgets,omitempty"`
+	// The maximum age of the entries of all its conversations, in days; 0: unlimited.
+	RetentionDays uint32 `protobuf:"varint,4,opt,name=retention_days,json=retentionDays,proto3" json:"retention_days,omitempty"`
+	// Its users and its tenant keys cannot connect or call (PERMISSION_DENIED, reason BANNED).
+	Suspended bool `protobuf:"varint,5,opt,name=suspended,proto3" json:"suspended,omitempty"`
+	// What it uses.
+	Usage *TenantUsage `protobuf:"bytes,6,opt,name=usage,proto3" json:"usage,omitempty"`
+	// Its erasure; absent: none was requested, or its suspension has ended since.
+	Erasure       *TenantErasure `protobuf:"bytes,7,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Tenant) Reset() {
+	*x = Tenant{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Tenant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Tenant) ProtoMessage() {}
+
+func (x *Tenant) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Tenant.ProtoReflect.Descriptor instead.
+func (*Tenant) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *Tenant) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Tenant) GetBudgets() *TenantBudgets {
+	if x != nil {
+		return x.Budgets
+	}
+	return nil
+}
+
+func (x *Tenant) GetEffectiveBudgets() *TenantBudgets {
+	if x != nil {
+		return x.EffectiveBudgets
+	}
+	return nil
+}
+
+func (x *Tenant) GetRetentionDays() uint32 {
+	if x != nil {
+		return x.RetentionDays
+	}
+	return 0
+}
+
+func (x *Tenant) GetSuspended() bool {
+	if x != nil {
+		return x.Suspended
+	}
+	return false
+}
+
+func (x *Tenant) GetUsage() *TenantUsage {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+func (x *Tenant) GetErasure() *TenantErasure {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
+}
+
+// The limits of all users and tenant keys of a tenant together. They are approximate. 0: no limit.
+type TenantBudgets struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Streams and waiting Sync calls on each node (RESOURCE_EXHAUSTED, reason RATE_LIMITED, limit
+	// tenant_streams_max).
+	StreamsMax *uint32 `protobuf:"varint,1,opt,name=streams_max,json=streamsMax,proto3,oneof" json:"streams_max,omitempty"`
+	// Messages in a second on each node (RESOURCE_EXHAUSTED, reason RATE_LIMITED, limit
+	// tenant_sends_per_s).
+	SendsPerS *uint32 `protobuf:"varint,2,opt,name=sends_per_s,json=sendsPerS,proto3,oneof" json:"sends_per_s,omitempty"`
+	// Bytes of writes and uploads in a UTC day, in the whole cluster (RESOURCE_EXHAUSTED, reason
+	// QUOTA_REACHED, limit tenant_stored_bytes_per_day).
+	StoredBytesPerDay *uint64 `protobuf:"varint,3,opt,name=stored_bytes_per_day,json=storedBytesPerDay,proto3,oneof" json:"stored_bytes_per_day,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *TenantBudgets) Reset() {
+	*x = TenantBudgets{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantBudgets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantBudgets) ProtoMessage() {}
+
+func (x *TenantBudgets) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantBudgets.ProtoReflect.Descriptor instead.
+func (*TenantBudgets) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *TenantBudgets) GetStreamsMax() uint32 {
+	if x != nil && x.StreamsMax != nil {
+		return *x.StreamsMax
+	}
+	return 0
+}
+
+func (x *TenantBudgets) GetSendsPerS() uint32 {
+	if x != nil && x.SendsPerS != nil {
+		return *x.SendsPerS
+	}
+	return 0
+}
+
+func (x *TenantBudgets) GetStoredBytesPerDay() uint64 {
+	if x != nil && x.StoredBytesPerDay != nil {
+		return *x.StoredBytesPerDay
+	}
+	return 0
+}
+
+// What a tenant uses through carillon.v1.Chat, with any credential. The numbers are approximate, and
+// about 5 s old. They include retries, and requests that the conversation then rejects.
+type TenantUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The open streams and waiting Sync calls on all nodes.
+	Streams uint32 `protobuf:"varint,1,opt,name=streams,proto3" json:"streams,omitempty"`
+	// The messages of this UTC day.
+	MessagesToday uint64 `protobuf:"varint,2,opt,name=messages_today,json=messagesToday,proto3" json:"messages_today,omitempty"`
+	// The bytes of the writes and uploads of this UTC day.
+	StoredBytesToday uint64 `protobuf:"varint,3,opt,name=stored_bytes_today,json=storedBytesToday,proto3" json:"stored_bytes_today,omitempty"`
+	// The messages of all days. Deletions do not lower it.
+	MessagesTotal uint64 `protobuf:"varint,4,opt,name=messages_total,json=messagesTotal,proto3" json:"messages_total,omitempty"`
+	// The bytes of the writes and uploads of all days. Deletions do not lower it.
+	StoredBytesTotal uint64 `protobuf:"varint,5,opt,name=stored_bytes_total,json=storedBytesTotal,proto3" json:"stored_bytes_total,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *TenantUsage) Reset() {
+	*x = TenantUsage{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantUsage) ProtoMessage() {}
+
+func (x *TenantUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantUsage.ProtoReflect.Descriptor instead.
+func (*TenantUsage) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *TenantUsage) GetStreams() uint32 {
+	if x != nil {
+		return x.Streams
+	}
+	return 0
+}
+
+func (x *TenantUsage) GetMessagesToday() uint64 {
+	if x != nil {
+		return x.MessagesToday
+	}
+	return 0
+}
+
+func (x *TenantUsage) GetStoredBytesToday() uint64 {
+	if x != nil {
+		return x.StoredBytesToday
+	}
+	return 0
+}
+
+func (x *TenantUsage) GetMessagesTotal() uint64 {
+	if x != nil {
+		return x.MessagesTotal
+	}
+	return 0
+}
+
+func (x *TenantUsage) GetStoredBytesTotal() uint64 {
+	if x != nil {
+		return x.StoredBytesTotal
+	}
+	return 0
+}
+
+// The progress of the erasure of a tenant. All times are milliseconds since the Unix epoch.
+type TenantErasure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How far it is.
+	State ErasureState `protobuf:"varint,1,opt,name=state,proto3,enum=carillon.v1.ErasureState" json:"state,omitempty"`
+	// When it was requested.
+	RequestedAtMs int64 `protobuf:"varint,2,opt,name=requested_at_ms,json=requestedAtMs,proto3" json:"requested_at_ms,omitempty"`
+	// When the data had left all answers; 0 until then.
+	HiddenAtMs int64 `protobuf:"varint,3,opt,name=hidden_at_ms,json=hiddenAtMs,proto3" json:"hidden_at_ms,omitempty"`
+	// An estimate of the work until the state HIDDEN that is done, from 0 to 100.
+	Percent       uint32 `protobuf:"varint,4,opt,name=percent,proto3" json:"percent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantErasure) Reset() {
+	*x = TenantErasure{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantErasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantErasure) ProtoMessage() {}
+
+func (x *TenantErasure) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantErasure.ProtoReflect.Descriptor instead.
+func (*TenantErasure) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *TenantErasure) GetState() ErasureState {
+	if x != nil {
+		return x.State
+	}
+	return ErasureState_ERASURE_STATE_UNSPECIFIED
+}
+
+func (x *TenantErasure) GetRequestedAtMs() int64 {
+	if x != nil {
+		return x.RequestedAtMs
+	}
+	return 0
+}
+
+func (x *TenantErasure) GetHiddenAtMs() int64 {
+	if x != nil {
+		return x.HiddenAtMs
+	}
+	return 0
+}
+
+func (x *TenantErasure) GetPercent() uint32 {
+	if x != nil {
+		return x.Percent
+	}
+	return 0
+}
+
+type ListTenantsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Maximum tenants per page; 0 means 50, and more than 500 mean 500.
+	PageSize uint32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// `next_page_token` of the previous page; empty for the first page (INVALID_ARGUMENT, reason
+	// INVALID_PAGE_TOKEN).
+	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTenantsRequest) Reset() {
+	*x = ListTenantsRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTenantsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTenantsRequest) ProtoMessage() {}
+
+func (x *ListTenantsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTenantsRequest.ProtoReflect.Descriptor instead.
+func (*ListTenantsRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *ListTenantsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListTenantsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type ListTenantsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Sorted by the name with its separator.
+	Tenants []*Tenant `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	// Token of the next page; empty on the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTenantsResponse) Reset() {
+	*x = ListTenantsResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTenantsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTenantsResponse) ProtoMessage() {}
+
+func (x *ListTenantsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTenantsResponse.ProtoReflect.Descriptor instead.
+func (*ListTenantsResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *ListTenantsResponse) GetTenants() []*Tenant {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+func (x *ListTenantsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+type GetTenantRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The tenant's name, without the separator (INVALID_ARGUMENT, reason INVALID_ID).
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Also count the tenant's data, which may take seconds.
+	WithCounts    bool `protobuf:"varint,2,opt,name=with_counts,json=withCounts,proto3" json:"with_counts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetTenantRequest) Reset() {
+	*x = GetTenantRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetTenantRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetTenantRequest) ProtoMessage() {}
+
+func (x *GetTenantRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetTenantRequest.ProtoReflect.Descriptor instead.
+func (*GetTenantRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *GetTenantRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *GetTenantRequest) GetWithCounts() bool {
+	if x != nil {
+		return x.WithCounts
+	}
+	return false
+}
+
+type GetTenantResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The tenant.
+	Tenant *Tenant `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Its data; absent without `with_counts`.
+	Counts        *TenantCounts `protobuf:"bytes,2,opt,name=counts,proto3" json:"counts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetTenantResponse) Reset() {
+	*x = GetTenantResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetTenantResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetTenantResponse) ProtoMessage() {}
+
+func (x *GetTenantResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetTenantResponse.ProtoReflect.Descriptor instead.
+func (*GetTenantResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *GetTenantResponse) GetTenant() *Tenant {
+	if x != nil {
+		return x.Tenant
+	}
+	return nil
+}
+
+func (x *GetTenantResponse) GetCounts() *TenantCounts {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
+// The data that a tenant has now.
+type TenantCounts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The users of ListTenantUsers.
+	Users uint64 `protobuf:"varint,1,opt,name=users,proto3" json:"users,omitempty"`
+	// The conversations of ListTenantConversations.
+	Conversations uint64 `protobuf:"varint,2,opt,name=conversations,proto3" json:"conversations,omitempty"`
+	// The entries of these conversations, including system messages and deleted messages.
+	Entries uint64 `protobuf:"varint,3,opt,name=entries,proto3" json:"entries,omitempty"`
+	// The call's deadline has ended the count, so the numbers are too small.
+	Incomplete    bool `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantCounts) Reset() {
+	*x = TenantCounts{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantCounts) ProtoMessage() {}
+
+func (x *TenantCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantCounts.ProtoReflect.Descriptor instead.
+func (*TenantCounts) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *TenantCounts) GetUsers() uint64 {
+	if x != nil {
+		return x.Users
+	}
+	return 0
+}
+
+func (x *TenantCounts) GetConversations() uint64 {
+	if x != nil {
+		return x.Conversations
+	}
+	return 0
+}
+
+func (x *TenantCounts) GetEntries() uint64 {
+	if x != nil {
+		return x.Entries
+	}
+	return 0
+}
+
+func (x *TenantCounts) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
+type ListTenantUsersRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in GetTenantRequest.
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Maximum users per page; 0 means 50, and more than 500 mean 500.
+	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// As in ListTenantsRequest.
+	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTenantUsersRequest) Reset() {
+	*x = ListTenantUsersRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTenantUsersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTenantUsersRequest) ProtoMessage() {}
+
+func (x *ListTenantUsersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTenantUsersRequest.ProtoReflect.Descriptor instead.
+func (*ListTenantUsersRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *ListTenantUsersRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *ListTenantUsersRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListTenantUsersRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type ListTenantUsersResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without duplicates, in no particular order. Includes banned, deleted and erased users.
+	Users []*User `protobuf:"bytes,1,rep,name=users,proto3" json:"users,omitempty"`
+	// Token of the next page, which may be empty; empty on the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTenantUsersResponse) Reset() {
+	*x = ListTenantUsersResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTenantUsersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTenantUsersResponse) ProtoMessage() {}
+
+func (x *ListTenantUsersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTenantUsersResponse.ProtoReflect.Descriptor instead.
+func (*ListTenantUsersResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *ListTenantUsersResponse) GetUsers() []*User {
+	if x != nil {
+		return x.Users
+	}
+	return nil
+}
+
+func (x *ListTenantUsersResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+type ListTenantConversationsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in GetTenantRequest.
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Maximum conversations per page; 0 means 50, and more than 500 mean 500.
+	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// As in ListTenantsRequest.
+	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTenantConversationsRequest) Reset() {
+	*x = ListTenantConversationsRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTenantConversationsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTenantConversationsRequest) ProtoMessage() {}
+
+func (x *ListTenantConversationsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTenantConversationsRequest.ProtoReflect.Descriptor instead.
+func (*ListTenantConversationsRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *ListTenantConversationsRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *ListTenantConversationsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListTenantConversationsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type ListTenantConversationsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without duplicates, in no particular order.
+	ConversationIds []string `protobuf:"bytes,1,rep,name=conversation_ids,json=conversationIds,proto3" json:"conversation_ids,omitempty"`
+	// Token of the next page, which may be empty; empty on the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTenantConversationsResponse) Reset() {
+	*x = ListTenantConversationsResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTenantConversationsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTenantConversationsResponse) ProtoMessage() {}
+
+func (x *ListTenantConversationsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTenantConversationsResponse.ProtoReflect.Descriptor instead.
+func (*ListTenantConversationsResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *ListTenantConversationsResponse) GetConversationIds() []string {
+	if x != nil {
+		return x.ConversationIds
+	}
+	return nil
+}
+
+func (x *ListTenantConversationsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+type UpdateTenantRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in GetTenantRequest.
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// The tenant's own budgets; replaces all previous ones. Left out: unchanged.
+	Budgets *TenantBudgets `protobuf:"bytes,2,opt,name=budgets,proto3" json:"budgets,omitempty"`
+	// The maximum age of entries in all its conversations, in days; 0: unlimited. A shorter retention of a
+	// group still applies. The console cannot set it (PERMISSION_DENIED, reason NOT_ALLOWED). Left out:
+	// unchanged.
+	RetentionDays *uint32 `protobuf:"varint,3,opt,name=retention_days,json=retentionDays,proto3,oneof" json:"retention_days,omitempty"`
+	// Suspends the tenant, or ends its suspension. Left out: unchanged.
+	Suspended     *bool `protobuf:"varint,4,opt,name=suspended,proto3,oneof" json:"suspended,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateTenantRequest) Reset() {
+	*x = UpdateTenantRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateTenantRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateTenantRequest) ProtoMessage() {}
+
+func (x *UpdateTenantRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateTenantRequest.ProtoReflect.Descriptor instead.
+func (*UpdateTenantRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *UpdateTenantRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *UpdateTenantRequest) GetBudgets() *TenantBudgets {
+	if x != nil {
+		return x.Budgets
+	}
+	return nil
+}
+
+func (x *UpdateTenantRequest) GetRetentionDays() uint32 {
+	if x != nil && x.RetentionDays != nil {
+		return *x.RetentionDays
+	}
+	return 0
+}
+
+func (x *UpdateTenantRequest) GetSuspended() bool {
+	if x != nil && x.Suspended != nil {
+		return *x.Suspended
+	}
+	return false
+}
+
+type UpdateTenantResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The tenant after the call.
+	Tenant        *Tenant `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateTenantResponse) Reset() {
+	*x = UpdateTenantResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateTenantResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateTenantResponse) ProtoMessage() {}
+
+func (x *UpdateTenantResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateTenantResponse.ProtoReflect.Descriptor instead.
+func (*UpdateTenantResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *UpdateTenantResponse) GetTenant() *Tenant {
+	if x != nil {
+		return x.Tenant
+	}
+	return nil
+}
+
+type EraseTenantRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in GetTenantRequest.
+	Tenant        string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseTenantRequest) Reset() {
+	*x = EraseTenantRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseTenantRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseTenantRequest) ProtoMessage() {}
+
+func (x *EraseTenantRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseTenantRequest.ProtoReflect.Descriptor instead.
+func (*EraseTenantRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *EraseTenantRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+type EraseTenantResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The tenant after the call.
+	Tenant        *Tenant `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseTenantResponse) Reset() {
+	*x = EraseTenantResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseTenantResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseTenantResponse) ProtoMessage() {}
+
+func (x *EraseTenantResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseTenantResponse.ProtoReflect.Descriptor instead.
+func (*EraseTenantResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *EraseTenantResponse) GetTenant() *Tenant {
+	if x != nil {
+		return x.Tenant
+	}
+	return nil
+}
+
 type DeleteUserRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The user.
@@ -2644,7 +3700,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[33]
+	mi := &file_carillon_v1_backend_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +3712,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[33]
+	mi := &file_carillon_v1_backend_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +3725,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{33}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DeleteUserRequest) GetUserId() string {
@@ -2689,7 +3745,7 @@ type DeleteUserResponse struct {
 
 func (x *DeleteUserResponse) Reset() {
 	*x = DeleteUserResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[34]
+	mi := &file_carillon_v1_backend_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2701,7 +3757,7 @@ func (x *DeleteUserResponse) String() string {
 func (*DeleteUserResponse) ProtoMessage() {}
 
 func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[34]
+	mi := &file_carillon_v1_backend_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2714,7 +3770,7 @@ func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserResponse.ProtoReflect.Descriptor instead.
 func (*DeleteUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{34}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DeleteUserResponse) GetUser() *User {
@@ -2734,7 +3790,7 @@ type SignOutUserRequest struct {
 
 func (x *SignOutUserRequest) Reset() {
 	*x = SignOutUserRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[35]
+	mi := &file_carillon_v1_backend_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2746,7 +3802,7 @@ func (x *SignOutUserRequest) String() string {
 func (*SignOutUserRequest) ProtoMessage() {}
 
 func (x *SignOutUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[35]
+	mi := &file_carillon_v1_backend_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2759,7 +3815,7 @@ func (x *SignOutUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignOutUserRequest.ProtoReflect.Descriptor instead.
 func (*SignOutUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{35}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SignOutUserRequest) GetUserId() string {
@@ -2777,7 +3833,7 @@ type SignOutUserResponse struct {
 
 func (x *SignOutUserResponse) Reset() {
 	*x = SignOutUserResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[36]
+	mi := &file_carillon_v1_backend_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2789,7 +3845,7 @@ func (x *SignOutUserResponse) String() string {
 func (*SignOutUserResponse) ProtoMessage() {}
 
 func (x *SignOutUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[36]
+	mi := &file_carillon_v1_backend_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2802,7 +3858,7 @@ func (x *SignOutUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignOutUserResponse.ProtoReflect.Descriptor instead.
 func (*SignOutUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{36}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{53}
 }
 
 type RevokeTokensRequest struct {
@@ -2820,7 +3876,7 @@ type RevokeTokensRequest struct {
 
 func (x *RevokeTokensRequest) Reset() {
 	*x = RevokeTokensRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[37]
+	mi := &file_carillon_v1_backend_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2832,7 +3888,7 @@ func (x *RevokeTokensRequest) String() string {
 func (*RevokeTokensRequest) ProtoMessage() {}
 
 func (x *RevokeTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[37]
+	mi := &file_carillon_v1_backend_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2845,7 +3901,7 @@ func (x *RevokeTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokensRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokensRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{37}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RevokeTokensRequest) GetUserId() string {
@@ -2872,7 +3928,7 @@ type RevokeTokensResponse struct {
 
 func (x *RevokeTokensResponse) Reset() {
 	*x = RevokeTokensResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[38]
+	mi := &file_carillon_v1_backend_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2884,7 +3940,7 @@ func (x *RevokeTokensResponse) String() string {
 func (*RevokeTokensResponse) ProtoMessage() {}
 
 func (x *RevokeTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[38]
+	mi := &file_carillon_v1_backend_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2897,7 +3953,7 @@ func (x *RevokeTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokensResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokensResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{38}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RevokeTokensResponse) GetUser() *User {
@@ -2928,7 +3984,7 @@ type ImportMessagesRequest struct {
 
 func (x *ImportMessagesRequest) Reset() {
 	*x = ImportMessagesRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[39]
+	mi := &file_carillon_v1_backend_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2940,7 +3996,7 @@ func (x *ImportMessagesRequest) String() string {
 func (*ImportMessagesRequest) ProtoMessage() {}
 
 func (x *ImportMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[39]
+	mi := &file_carillon_v1_backend_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2953,7 +4009,7 @@ func (x *ImportMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ImportMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{39}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ImportMessagesRequest) GetConversationId() string {
@@ -3008,7 +4064,7 @@ type ImportedMessage struct {
 
 func (x *ImportedMessage) Reset() {
 	*x = ImportedMessage{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[40]
+	mi := &file_carillon_v1_backend_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3020,7 +4076,7 @@ func (x *ImportedMessage) String() string {
 func (*ImportedMessage) ProtoMessage() {}
 
 func (x *ImportedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[40]
+	mi := &file_carillon_v1_backend_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3033,7 +4089,7 @@ func (x *ImportedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedMessage.ProtoReflect.Descriptor instead.
 func (*ImportedMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{40}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ImportedMessage) GetSenderId() string {
@@ -3109,7 +4165,7 @@ type ImportMessagesResponse struct {
 
 func (x *ImportMessagesResponse) Reset() {
 	*x = ImportMessagesResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[41]
+	mi := &file_carillon_v1_backend_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3121,7 +4177,7 @@ func (x *ImportMessagesResponse) String() string {
 func (*ImportMessagesResponse) ProtoMessage() {}
 
 func (x *ImportMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[41]
+	mi := &file_carillon_v1_backend_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3134,7 +4190,7 @@ func (x *ImportMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ImportMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{41}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ImportMessagesResponse) GetLastSeq() uint64 {
@@ -3157,7 +4213,7 @@ type ImportAnnotationsRequest struct {
 
 func (x *ImportAnnotationsRequest) Reset() {
 	*x = ImportAnnotationsRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[42]
+	mi := &file_carillon_v1_backend_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3169,7 +4225,7 @@ func (x *ImportAnnotationsRequest) String() string {
 func (*ImportAnnotationsRequest) ProtoMessage() {}
 
 func (x *ImportAnnotationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[42]
+	mi := &file_carillon_v1_backend_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3182,7 +4238,7 @@ func (x *ImportAnnotationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportAnnotationsRequest.ProtoReflect.Descriptor instead.
 func (*ImportAnnotationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{42}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ImportAnnotationsRequest) GetConversationId() string {
@@ -3216,7 +4272,7 @@ type ImportedAnnotation struct {
 
 func (x *ImportedAnnotation) Reset() {
 	*x = ImportedAnnotation{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[43]
+	mi := &file_carillon_v1_backend_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3228,7 +4284,7 @@ func (x *ImportedAnnotation) String() string {
 func (*ImportedAnnotation) ProtoMessage() {}
 
 func (x *ImportedAnnotation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[43]
+	mi := &file_carillon_v1_backend_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3241,7 +4297,7 @@ func (x *ImportedAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedAnnotation.ProtoReflect.Descriptor instead.
 func (*ImportedAnnotation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{43}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ImportedAnnotation) GetSeq() uint64 {
@@ -3283,7 +4339,7 @@ type ImportAnnotationsResponse struct {
 
 func (x *ImportAnnotationsResponse) Reset() {
 	*x = ImportAnnotationsResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[44]
+	mi := &file_carillon_v1_backend_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3295,7 +4351,7 @@ func (x *ImportAnnotationsResponse) String() string {
 func (*ImportAnnotationsResponse) ProtoMessage() {}
 
 func (x *ImportAnnotationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[44]
+	mi := &file_carillon_v1_backend_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3308,7 +4364,7 @@ func (x *ImportAnnotationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportAnnotationsResponse.ProtoReflect.Descriptor instead.
 func (*ImportAnnotationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{44}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ImportAnnotationsResponse) GetRejected() []*RejectedAnnotation {
@@ -3330,7 +4386,7 @@ type RejectedAnnotation struct {
 
 func (x *RejectedAnnotation) Reset() {
 	*x = RejectedAnnotation{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[45]
+	mi := &file_carillon_v1_backend_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3342,7 +4398,7 @@ func (x *RejectedAnnotation) String() string {
 func (*RejectedAnnotation) ProtoMessage() {}
 
 func (x *RejectedAnnotation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[45]
+	mi := &file_carillon_v1_backend_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3355,7 +4411,7 @@ func (x *RejectedAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectedAnnotation.ProtoReflect.Descriptor instead.
 func (*RejectedAnnotation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{45}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RejectedAnnotation) GetIndex() uint32 {
@@ -3385,7 +4441,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[46]
+	mi := &file_carillon_v1_backend_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3397,7 +4453,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[46]
+	mi := &file_carillon_v1_backend_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3410,7 +4466,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{46}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListDeadLettersRequest) GetPageSize() uint32 {
@@ -3439,7 +4495,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[47]
+	mi := &file_carillon_v1_backend_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3451,7 +4507,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[47]
+	mi := &file_carillon_v1_backend_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3464,7 +4520,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{47}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ListDeadLettersResponse) GetEvents() []*DeadLetter {
@@ -3498,7 +4554,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[48]
+	mi := &file_carillon_v1_backend_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3510,7 +4566,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[48]
+	mi := &file_carillon_v1_backend_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3523,7 +4579,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{48}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DeadLetter) GetEvent() *WebhookEvent {
@@ -3558,7 +4614,7 @@ type DeleteDeadLettersRequest struct {
 
 func (x *DeleteDeadLettersRequest) Reset() {
 	*x = DeleteDeadLettersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[49]
+	mi := &file_carillon_v1_backend_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3570,7 +4626,7 @@ func (x *DeleteDeadLettersRequest) String() string {
 func (*DeleteDeadLettersRequest) ProtoMessage() {}
 
 func (x *DeleteDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[49]
+	mi := &file_carillon_v1_backend_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3583,7 +4639,7 @@ func (x *DeleteDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{49}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DeleteDeadLettersRequest) GetIds() []string {
@@ -3601,7 +4657,7 @@ type DeleteDeadLettersResponse struct {
 
 func (x *DeleteDeadLettersResponse) Reset() {
 	*x = DeleteDeadLettersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[50]
+	mi := &file_carillon_v1_backend_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3613,7 +4669,7 @@ func (x *DeleteDeadLettersResponse) String() string {
 func (*DeleteDeadLettersResponse) ProtoMessage() {}
 
 func (x *DeleteDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[50]
+	mi := &file_carillon_v1_backend_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3626,7 +4682,7 @@ func (x *DeleteDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*DeleteDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{50}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{67}
 }
 
 type RetryDeadLettersRequest struct {
@@ -3639,7 +4695,7 @@ type RetryDeadLettersRequest struct {
 
 func (x *RetryDeadLettersRequest) Reset() {
 	*x = RetryDeadLettersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[51]
+	mi := &file_carillon_v1_backend_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3651,7 +4707,7 @@ func (x *RetryDeadLettersRequest) String() string {
 func (*RetryDeadLettersRequest) ProtoMessage() {}
 
 func (x *RetryDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[51]
+	mi := &file_carillon_v1_backend_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3664,7 +4720,7 @@ func (x *RetryDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*RetryDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{51}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RetryDeadLettersRequest) GetIds() []string {
@@ -3684,7 +4740,7 @@ type RetryDeadLettersResponse struct {
 
 func (x *RetryDeadLettersResponse) Reset() {
 	*x = RetryDeadLettersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[52]
+	mi := &file_carillon_v1_backend_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3696,7 +4752,7 @@ func (x *RetryDeadLettersResponse) String() string {
 func (*RetryDeadLettersResponse) ProtoMessage() {}
 
 func (x *RetryDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[52]
+	mi := &file_carillon_v1_backend_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3709,7 +4765,7 @@ func (x *RetryDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*RetryDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{52}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RetryDeadLettersResponse) GetEvents() []*RetriedDeadLetter {
@@ -3732,7 +4788,7 @@ type RetriedDeadLetter struct {
 
 func (x *RetriedDeadLetter) Reset() {
 	*x = RetriedDeadLetter{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[53]
+	mi := &file_carillon_v1_backend_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3744,7 +4800,7 @@ func (x *RetriedDeadLetter) String() string {
 func (*RetriedDeadLetter) ProtoMessage() {}
 
 func (x *RetriedDeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[53]
+	mi := &file_carillon_v1_backend_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3757,7 +4813,7 @@ func (x *RetriedDeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetriedDeadLetter.ProtoReflect.Descriptor instead.
 func (*RetriedDeadLetter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{53}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RetriedDeadLetter) GetId() string {
@@ -3782,7 +4838,7 @@ type TestWebhookRequest struct {
 
 func (x *TestWebhookRequest) Reset() {
 	*x = TestWebhookRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[54]
+	mi := &file_carillon_v1_backend_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3794,7 +4850,7 @@ func (x *TestWebhookRequest) String() string {
 func (*TestWebhookRequest) ProtoMessage() {}
 
 func (x *TestWebhookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[54]
+	mi := &file_carillon_v1_backend_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3807,7 +4863,7 @@ func (x *TestWebhookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestWebhookRequest.ProtoReflect.Descriptor instead.
 func (*TestWebhookRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{54}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{71}
 }
 
 type TestWebhookResponse struct {
@@ -3822,7 +4878,7 @@ type TestWebhookResponse struct {
 
 func (x *TestWebhookResponse) Reset() {
 	*x = TestWebhookResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[55]
+	mi := &file_carillon_v1_backend_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3834,7 +4890,7 @@ func (x *TestWebhookResponse) String() string {
 func (*TestWebhookResponse) ProtoMessage() {}
 
 func (x *TestWebhookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[55]
+	mi := &file_carillon_v1_backend_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3847,7 +4903,7 @@ func (x *TestWebhookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestWebhookResponse.ProtoReflect.Descriptor instead.
 func (*TestWebhookResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{55}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *TestWebhookResponse) GetResult() *WebhookResult {
@@ -3883,7 +4939,7 @@ type WebhookResult struct {
 
 func (x *WebhookResult) Reset() {
 	*x = WebhookResult{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[56]
+	mi := &file_carillon_v1_backend_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3895,7 +4951,7 @@ func (x *WebhookResult) String() string {
 func (*WebhookResult) ProtoMessage() {}
 
 func (x *WebhookResult) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[56]
+	mi := &file_carillon_v1_backend_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3908,7 +4964,7 @@ func (x *WebhookResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookResult.ProtoReflect.Descriptor instead.
 func (*WebhookResult) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{56}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *WebhookResult) GetOutcome() WebhookResult_Outcome {
@@ -3962,7 +5018,7 @@ type ListRecentErrorsRequest struct {
 
 func (x *ListRecentErrorsRequest) Reset() {
 	*x = ListRecentErrorsRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[57]
+	mi := &file_carillon_v1_backend_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3974,7 +5030,7 @@ func (x *ListRecentErrorsRequest) String() string {
 func (*ListRecentErrorsRequest) ProtoMessage() {}
 
 func (x *ListRecentErrorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[57]
+	mi := &file_carillon_v1_backend_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3987,7 +5043,7 @@ func (x *ListRecentErrorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecentErrorsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecentErrorsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{57}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListRecentErrorsRequest) GetUserId() string {
@@ -4032,7 +5088,7 @@ type ListRecentErrorsResponse struct {
 
 func (x *ListRecentErrorsResponse) Reset() {
 	*x = ListRecentErrorsResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[58]
+	mi := &file_carillon_v1_backend_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4044,7 +5100,7 @@ func (x *ListRecentErrorsResponse) String() string {
 func (*ListRecentErrorsResponse) ProtoMessage() {}
 
 func (x *ListRecentErrorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[58]
+	mi := &file_carillon_v1_backend_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4057,7 +5113,7 @@ func (x *ListRecentErrorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecentErrorsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecentErrorsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{58}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ListRecentErrorsResponse) GetErrors() []*RecentError {
@@ -4116,7 +5172,7 @@ type RecentError struct {
 
 func (x *RecentError) Reset() {
 	*x = RecentError{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[59]
+	mi := &file_carillon_v1_backend_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4128,7 +5184,7 @@ func (x *RecentError) String() string {
 func (*RecentError) ProtoMessage() {}
 
 func (x *RecentError) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[59]
+	mi := &file_carillon_v1_backend_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4141,7 +5197,7 @@ func (x *RecentError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentError.ProtoReflect.Descriptor instead.
 func (*RecentError) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{59}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RecentError) GetKind() RecentError_Kind {
@@ -4238,7 +5294,7 @@ type CheckTokenRequest struct {
 
 func (x *CheckTokenRequest) Reset() {
 	*x = CheckTokenRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[60]
+	mi := &file_carillon_v1_backend_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4250,7 +5306,7 @@ func (x *CheckTokenRequest) String() string {
 func (*CheckTokenRequest) ProtoMessage() {}
 
 func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[60]
+	mi := &file_carillon_v1_backend_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4263,7 +5319,7 @@ func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTokenRequest.ProtoReflect.Descriptor instead.
 func (*CheckTokenRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{60}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *CheckTokenRequest) GetToken() string {
@@ -4287,7 +5343,7 @@ type CheckTokenResponse struct {
 
 func (x *CheckTokenResponse) Reset() {
 	*x = CheckTokenResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[61]
+	mi := &file_carillon_v1_backend_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4299,7 +5355,7 @@ func (x *CheckTokenResponse) String() string {
 func (*CheckTokenResponse) ProtoMessage() {}
 
 func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[61]
+	mi := &file_carillon_v1_backend_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4312,7 +5368,7 @@ func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTokenResponse.ProtoReflect.Descriptor instead.
 func (*CheckTokenResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{61}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *CheckTokenResponse) GetAccepted() bool {
@@ -4352,7 +5408,7 @@ type TokenCheck struct {
 
 func (x *TokenCheck) Reset() {
 	*x = TokenCheck{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[62]
+	mi := &file_carillon_v1_backend_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4364,7 +5420,7 @@ func (x *TokenCheck) String() string {
 func (*TokenCheck) ProtoMessage() {}
 
 func (x *TokenCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[62]
+	mi := &file_carillon_v1_backend_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4377,7 +5433,7 @@ func (x *TokenCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenCheck.ProtoReflect.Descriptor instead.
 func (*TokenCheck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{62}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *TokenCheck) GetName() string {
@@ -4425,7 +5481,7 @@ type SendNotificationRequest struct {
 
 func (x *SendNotificationRequest) Reset() {
 	*x = SendNotificationRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[63]
+	mi := &file_carillon_v1_backend_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4437,7 +5493,7 @@ func (x *SendNotificationRequest) String() string {
 func (*SendNotificationRequest) ProtoMessage() {}
 
 func (x *SendNotificationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[63]
+	mi := &file_carillon_v1_backend_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4450,7 +5506,7 @@ func (x *SendNotificationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendNotificationRequest.ProtoReflect.Descriptor instead.
 func (*SendNotificationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{63}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SendNotificationRequest) GetUserIds() []string {
@@ -4503,7 +5559,7 @@ type SendNotificationResponse struct {
 
 func (x *SendNotificationResponse) Reset() {
 	*x = SendNotificationResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[64]
+	mi := &file_carillon_v1_backend_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4515,7 +5571,7 @@ func (x *SendNotificationResponse) String() string {
 func (*SendNotificationResponse) ProtoMessage() {}
 
 func (x *SendNotificationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[64]
+	mi := &file_carillon_v1_backend_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4528,7 +5584,7 @@ func (x *SendNotificationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendNotificationResponse.ProtoReflect.Descriptor instead.
 func (*SendNotificationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{64}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{81}
 }
 
 type TestPushTargetsRequest struct {
@@ -4541,7 +5597,7 @@ type TestPushTargetsRequest struct {
 
 func (x *TestPushTargetsRequest) Reset() {
 	*x = TestPushTargetsRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[65]
+	mi := &file_carillon_v1_backend_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4553,7 +5609,7 @@ func (x *TestPushTargetsRequest) String() string {
 func (*TestPushTargetsRequest) ProtoMessage() {}
 
 func (x *TestPushTargetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[65]
+	mi := &file_carillon_v1_backend_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4566,7 +5622,7 @@ func (x *TestPushTargetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestPushTargetsRequest.ProtoReflect.Descriptor instead.
 func (*TestPushTargetsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{65}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TestPushTargetsRequest) GetUserId() string {
@@ -4587,7 +5643,7 @@ type TestPushTargetsResponse struct {
 
 func (x *TestPushTargetsResponse) Reset() {
 	*x = TestPushTargetsResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[66]
+	mi := &file_carillon_v1_backend_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4599,7 +5655,7 @@ func (x *TestPushTargetsResponse) String() string {
 func (*TestPushTargetsResponse) ProtoMessage() {}
 
 func (x *TestPushTargetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[66]
+	mi := &file_carillon_v1_backend_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4612,7 +5668,7 @@ func (x *TestPushTargetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestPushTargetsResponse.ProtoReflect.Descriptor instead.
 func (*TestPushTargetsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{66}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *TestPushTargetsResponse) GetDevices() []*Device {
@@ -4789,7 +5845,86 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"hiddenAtMs\x12$\n" +
 	"\x0efinished_at_ms\x18\x05 \x01(\x03R\ffinishedAtMs\x12\x1f\n" +
 	"\vdeadline_ms\x18\x06 \x01(\x03R\n" +
-	"deadlineMs\",\n" +
+	"deadlineMs\"\xc6\x02\n" +
+	"\x06Tenant\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
+	"\abudgets\x18\x02 \x01(\v2\x1a.carillon.v1.TenantBudgetsR\abudgets\x12G\n" +
+	"\x11effective_budgets\x18\x03 \x01(\v2\x1a.carillon.v1.TenantBudgetsR\x10effectiveBudgets\x12%\n" +
+	"\x0eretention_days\x18\x04 \x01(\rR\rretentionDays\x12\x1c\n" +
+	"\tsuspended\x18\x05 \x01(\bR\tsuspended\x12.\n" +
+	"\x05usage\x18\x06 \x01(\v2\x18.carillon.v1.TenantUsageR\x05usage\x124\n" +
+	"\aerasure\x18\a \x01(\v2\x1a.carillon.v1.TenantErasureR\aerasure\"\xc9\x01\n" +
+	"\rTenantBudgets\x12$\n" +
+	"\vstreams_max\x18\x01 \x01(\rH\x00R\n" +
+	"streamsMax\x88\x01\x01\x12#\n" +
+	"\vsends_per_s\x18\x02 \x01(\rH\x01R\tsendsPerS\x88\x01\x01\x124\n" +
+	"\x14stored_bytes_per_day\x18\x03 \x01(\x04H\x02R\x11storedBytesPerDay\x88\x01\x01B\x0e\n" +
+	"\f_streams_maxB\x0e\n" +
+	"\f_sends_per_sB\x17\n" +
+	"\x15_stored_bytes_per_day\"\xd1\x01\n" +
+	"\vTenantUsage\x12\x18\n" +
+	"\astreams\x18\x01 \x01(\rR\astreams\x12%\n" +
+	"\x0emessages_today\x18\x02 \x01(\x04R\rmessagesToday\x12,\n" +
+	"\x12stored_bytes_today\x18\x03 \x01(\x04R\x10storedBytesToday\x12%\n" +
+	"\x0emessages_total\x18\x04 \x01(\x04R\rmessagesTotal\x12,\n" +
+	"\x12stored_bytes_total\x18\x05 \x01(\x04R\x10storedBytesTotal\"\xa4\x01\n" +
+	"\rTenantErasure\x12/\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x19.carillon.v1.ErasureStateR\x05state\x12&\n" +
+	"\x0frequested_at_ms\x18\x02 \x01(\x03R\rrequestedAtMs\x12 \n" +
+	"\fhidden_at_ms\x18\x03 \x01(\x03R\n" +
+	"hiddenAtMs\x12\x18\n" +
+	"\apercent\x18\x04 \x01(\rR\apercent\"P\n" +
+	"\x12ListTenantsRequest\x12\x1b\n" +
+	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\"l\n" +
+	"\x13ListTenantsResponse\x12-\n" +
+	"\atenants\x18\x01 \x03(\v2\x13.carillon.v1.TenantR\atenants\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"K\n" +
+	"\x10GetTenantRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1f\n" +
+	"\vwith_counts\x18\x02 \x01(\bR\n" +
+	"withCounts\"s\n" +
+	"\x11GetTenantResponse\x12+\n" +
+	"\x06tenant\x18\x01 \x01(\v2\x13.carillon.v1.TenantR\x06tenant\x121\n" +
+	"\x06counts\x18\x02 \x01(\v2\x19.carillon.v1.TenantCountsR\x06counts\"\x84\x01\n" +
+	"\fTenantCounts\x12\x14\n" +
+	"\x05users\x18\x01 \x01(\x04R\x05users\x12$\n" +
+	"\rconversations\x18\x02 \x01(\x04R\rconversations\x12\x18\n" +
+	"\aentries\x18\x03 \x01(\x04R\aentries\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x04 \x01(\bR\n" +
+	"incomplete\"l\n" +
+	"\x16ListTenantUsersRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"j\n" +
+	"\x17ListTenantUsersResponse\x12'\n" +
+	"\x05users\x18\x01 \x03(\v2\x11.carillon.v1.UserR\x05users\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"t\n" +
+	"\x1eListTenantConversationsRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"t\n" +
+	"\x1fListTenantConversationsResponse\x12)\n" +
+	"\x10conversation_ids\x18\x01 \x03(\tR\x0fconversationIds\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xd3\x01\n" +
+	"\x13UpdateTenantRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x124\n" +
+	"\abudgets\x18\x02 \x01(\v2\x1a.carillon.v1.TenantBudgetsR\abudgets\x12*\n" +
+	"\x0eretention_days\x18\x03 \x01(\rH\x00R\rretentionDays\x88\x01\x01\x12!\n" +
+	"\tsuspended\x18\x04 \x01(\bH\x01R\tsuspended\x88\x01\x01B\x11\n" +
+	"\x0f_retention_daysB\f\n" +
+	"\n" +
+	"_suspended\"C\n" +
+	"\x14UpdateTenantResponse\x12+\n" +
+	"\x06tenant\x18\x01 \x01(\v2\x13.carillon.v1.TenantR\x06tenant\",\n" +
+	"\x12EraseTenantRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"B\n" +
+	"\x13EraseTenantResponse\x12+\n" +
+	"\x06tenant\x18\x01 \x01(\v2\x13.carillon.v1.TenantR\x06tenant\",\n" +
 	"\x11DeleteUserRequest\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\";\n" +
 	"\x12DeleteUserResponse\x12%\n" +
@@ -4959,7 +6094,7 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x19ERASURE_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ERASURE_STATE_RUNNING\x10\x01\x12\x18\n" +
 	"\x14ERASURE_STATE_HIDDEN\x10\x02\x12\x1a\n" +
-	"\x16ERASURE_STATE_FINISHED\x10\x032\x9a\x15\n" +
+	"\x16ERASURE_STATE_FINISHED\x10\x032\x85\x1a\n" +
 	"\aBackend\x12g\n" +
 	"\vUpdateUsers\x12\x1f.carillon.v1.UpdateUsersRequest\x1a .carillon.v1.UpdateUsersResponse\"\x15\xca\xe5%\x11\b\x01:\rusers.user_id\x12`\n" +
 	"\bGetUsers\x12\x1c.carillon.v1.GetUsersRequest\x1a\x1d.carillon.v1.GetUsersResponse\"\x17\xca\xe5%\x10\b\x01\x12\x02\x01\x02:\buser_ids\x90\x02\x01\x12h\n" +
@@ -4976,7 +6111,13 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"DeleteUser\x12\x1e.carillon.v1.DeleteUserRequest\x1a\x1f.carillon.v1.DeleteUserResponse\"\x0f\xca\xe5%\v\b\x00:\auser_id\x12[\n" +
 	"\tEraseUser\x12\x1d.carillon.v1.EraseUserRequest\x1a\x1e.carillon.v1.EraseUserResponse\"\x0f\xca\xe5%\v\b\x00:\auser_id\x12a\n" +
 	"\n" +
-	"GetErasure\x12\x1e.carillon.v1.GetErasureRequest\x1a\x1f.carillon.v1.GetErasureResponse\"\x12\xca\xe5%\v\b\x01:\auser_id\x90\x02\x01\x12d\n" +
+	"GetErasure\x12\x1e.carillon.v1.GetErasureRequest\x1a\x1f.carillon.v1.GetErasureResponse\"\x12\xca\xe5%\v\b\x01:\auser_id\x90\x02\x01\x12_\n" +
+	"\vListTenants\x12\x1f.carillon.v1.ListTenantsRequest\x1a .carillon.v1.ListTenantsResponse\"\r\xca\xe5%\x06\b\x01\x12\x02\x01\x02\x90\x02\x01\x12Y\n" +
+	"\tGetTenant\x12\x1d.carillon.v1.GetTenantRequest\x1a\x1e.carillon.v1.GetTenantResponse\"\r\xca\xe5%\x06\b\x01\x12\x02\x01\x02\x90\x02\x01\x12k\n" +
+	"\x0fListTenantUsers\x12#.carillon.v1.ListTenantUsersRequest\x1a$.carillon.v1.ListTenantUsersResponse\"\r\xca\xe5%\x06\b\x00\x12\x02\x01\x02\x90\x02\x01\x12\x85\x01\n" +
+	"\x17ListTenantConversations\x12+.carillon.v1.ListTenantConversationsRequest\x1a,.carillon.v1.ListTenantConversationsResponse\"\x0f\xca\xe5%\b\b\x00\x12\x02\x01\x02\x18\x02\x90\x02\x01\x12^\n" +
+	"\fUpdateTenant\x12 .carillon.v1.UpdateTenantRequest\x1a!.carillon.v1.UpdateTenantResponse\"\t\xca\xe5%\x05\b\x00\x12\x01\x02\x12X\n" +
+	"\vEraseTenant\x12\x1f.carillon.v1.EraseTenantRequest\x1a .carillon.v1.EraseTenantResponse\"\x06\xca\xe5%\x02\b\x00\x12d\n" +
 	"\vSignOutUser\x12\x1f.carillon.v1.SignOutUserRequest\x1a .carillon.v1.SignOutUserResponse\"\x12\xca\xe5%\x0e\b\x00\x12\x01\x02:\auser_id\x12g\n" +
 	"\fRevokeTokens\x12 .carillon.v1.RevokeTokensRequest\x1a!.carillon.v1.RevokeTokensResponse\"\x12\xca\xe5%\x0e\b\x00\x12\x01\x02:\auser_id\x12t\n" +
 	"\x0eImportMessages\x12\".carillon.v1.ImportMessagesRequest\x1a#.carillon.v1.ImportMessagesResponse\"\x19\xca\xe5%\x15\b\x00\x18\x03:\x0fconversation_id\x12}\n" +
@@ -5004,203 +6145,244 @@ func file_carillon_v1_backend_proto_rawDescGZIP() []byte {
 }
 
 var file_carillon_v1_backend_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_carillon_v1_backend_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_carillon_v1_backend_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
 var file_carillon_v1_backend_proto_goTypes = []any{
-	(DeliveryCause)(0),                  // 0: carillon.v1.DeliveryCause
-	(ErasureState)(0),                   // 1: carillon.v1.ErasureState
-	(DeliveryStep_Stage)(0),             // 2: carillon.v1.DeliveryStep.Stage
-	(DeliveryStep_Outcome)(0),           // 3: carillon.v1.DeliveryStep.Outcome
-	(WebhookResult_Outcome)(0),          // 4: carillon.v1.WebhookResult.Outcome
-	(RecentError_Kind)(0),               // 5: carillon.v1.RecentError.Kind
-	(*User)(nil),                        // 6: carillon.v1.User
-	(*Ban)(nil),                         // 7: carillon.v1.Ban
-	(*UpdateUsersRequest)(nil),          // 8: carillon.v1.UpdateUsersRequest
-	(*UserUpdate)(nil),                  // 9: carillon.v1.UserUpdate
-	(*LockedFields)(nil),                // 10: carillon.v1.LockedFields
-	(*UserTags)(nil),                    // 11: carillon.v1.UserTags
-	(*UpdateUsersResponse)(nil),         // 12: carillon.v1.UpdateUsersResponse
-	(*GetUsersRequest)(nil),             // 13: carillon.v1.GetUsersRequest
-	(*GetUsersResponse)(nil),            // 14: carillon.v1.GetUsersResponse
-	(*ShardLocation)(nil),               // 15: carillon.v1.ShardLocation
-	(*InspectUserRequest)(nil),          // 16: carillon.v1.InspectUserRequest
-	(*InspectUserResponse)(nil),         // 17: carillon.v1.InspectUserResponse
-	(*InspectedDevice)(nil),             // 18: carillon.v1.InspectedDevice
-	(*BadgeRow)(nil),                    // 19: carillon.v1.BadgeRow
-	(*InspectConversationRequest)(nil),  // 20: carillon.v1.InspectConversationRequest
-	(*InspectConversationResponse)(nil), // 21: carillon.v1.InspectConversationResponse
-	(*InspectedMember)(nil),             // 22: carillon.v1.InspectedMember
-	(*ExplainDeliveryRequest)(nil),      // 23: carillon.v1.ExplainDeliveryRequest
-	(*ExplainDeliveryResponse)(nil),     // 24: carillon.v1.ExplainDeliveryResponse
-	(*DeliveryStep)(nil),                // 25: carillon.v1.DeliveryStep
-	(*SearchUsersRequest)(nil),          // 26: carillon.v1.SearchUsersRequest
-	(*SearchUsersResponse)(nil),         // 27: carillon.v1.SearchUsersResponse
-	(*SearchGroupsRequest)(nil),         // 28: carillon.v1.SearchGroupsRequest
-	(*SearchGroupsResponse)(nil),        // 29: carillon.v1.SearchGroupsResponse
-	(*BanUserRequest)(nil),              // 30: carillon.v1.BanUserRequest
-	(*BanUserResponse)(nil),             // 31: carillon.v1.BanUserResponse
-	(*ReactivateUserRequest)(nil),       // 32: carillon.v1.ReactivateUserRequest
-	(*ReactivateUserResponse)(nil),      // 33: carillon.v1.ReactivateUserResponse
-	(*EraseUserRequest)(nil),            // 34: carillon.v1.EraseUserRequest
-	(*EraseUserResponse)(nil),           // 35: carillon.v1.EraseUserResponse
-	(*GetErasureRequest)(nil),           // 36: carillon.v1.GetErasureRequest
-	(*GetErasureResponse)(nil),          // 37: carillon.v1.GetErasureResponse
-	(*Erasure)(nil),                     // 38: carillon.v1.Erasure
-	(*DeleteUserRequest)(nil),           // 39: carillon.v1.DeleteUserRequest
-	(*DeleteUserResponse)(nil),          // 40: carillon.v1.DeleteUserResponse
-	(*SignOutUserRequest)(nil),          // 41: carillon.v1.SignOutUserRequest
-	(*SignOutUserResponse)(nil),         // 42: carillon.v1.SignOutUserResponse
-	(*RevokeTokensRequest)(nil),         // 43: carillon.v1.RevokeTokensRequest
-	(*RevokeTokensResponse)(nil),        // 44: carillon.v1.RevokeTokensResponse
-	(*ImportMessagesRequest)(nil),       // 45: carillon.v1.ImportMessagesRequest
-	(*ImportedMessage)(nil),             // 46: carillon.v1.ImportedMessage
-	(*ImportMessagesResponse)(nil),      // 47: carillon.v1.ImportMessagesResponse
-	(*ImportAnnotationsRequest)(nil),    // 48: carillon.v1.ImportAnnotationsRequest
-	(*ImportedAnnotation)(nil),          // 49: carillon.v1.ImportedAnnotation
-	(*ImportAnnotationsResponse)(nil),   // 50: carillon.v1.ImportAnnotationsResponse
-	(*RejectedAnnotation)(nil),          // 51: carillon.v1.RejectedAnnotation
-	(*ListDeadLettersRequest)(nil),      // 52: carillon.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),     // 53: carillon.v1.ListDeadLettersResponse
-	(*DeadLetter)(nil),                  // 54: carillon.v1.DeadLetter
-	(*DeleteDeadLettersRequest)(nil),    // 55: carillon.v1.DeleteDeadLettersRequest
-	(*DeleteDeadLettersResponse)(nil),   // 56: carillon.v1.DeleteDeadLettersResponse
-	(*RetryDeadLettersRequest)(nil),     // 57: carillon.v1.RetryDeadLettersRequest
-	(*RetryDeadLettersResponse)(nil),    // 58: carillon.v1.RetryDeadLettersResponse
-	(*RetriedDeadLetter)(nil),           // 59: carillon.v1.RetriedDeadLetter
-	(*TestWebhookRequest)(nil),          // 60: carillon.v1.TestWebhookRequest
-	(*TestWebhookResponse)(nil),         // 61: carillon.v1.TestWebhookResponse
-	(*WebhookResult)(nil),               // 62: carillon.v1.WebhookResult
-	(*ListRecentErrorsRequest)(nil),     // 63: carillon.v1.ListRecentErrorsRequest
-	(*ListRecentErrorsResponse)(nil),    // 64: carillon.v1.ListRecentErrorsResponse
-	(*RecentError)(nil),                 // 65: carillon.v1.RecentError
-	(*CheckTokenRequest)(nil),           // 66: carillon.v1.CheckTokenRequest
-	(*CheckTokenResponse)(nil),          // 67: carillon.v1.CheckTokenResponse
-	(*TokenCheck)(nil),                  // 68: carillon.v1.TokenCheck
-	(*SendNotificationRequest)(nil),     // 69: carillon.v1.SendNotificationRequest
-	(*SendNotificationResponse)(nil),    // 70: carillon.v1.SendNotificationResponse
-	(*TestPushTargetsRequest)(nil),      // 71: carillon.v1.TestPushTargetsRequest
-	(*TestPushTargetsResponse)(nil),     // 72: carillon.v1.TestPushTargetsResponse
-	(*Profile)(nil),                     // 73: carillon.v1.Profile
-	(*ProfileUpdate)(nil),               // 74: carillon.v1.ProfileUpdate
-	(*Presence)(nil),                    // 75: carillon.v1.Presence
-	(*UserSettings)(nil),                // 76: carillon.v1.UserSettings
-	(*Device)(nil),                      // 77: carillon.v1.Device
-	(NotificationLevel)(0),              // 78: carillon.v1.NotificationLevel
-	(*Conversation)(nil),                // 79: carillon.v1.Conversation
-	(*Member)(nil),                      // 80: carillon.v1.Member
-	(*Content)(nil),                     // 81: carillon.v1.Content
-	(*Edit)(nil),                        // 82: carillon.v1.Edit
-	(*WebhookEvent)(nil),                // 83: carillon.v1.WebhookEvent
-	(*SearchRequest)(nil),               // 84: carillon.v1.SearchRequest
-	(*SearchResponse)(nil),              // 85: carillon.v1.SearchResponse
+	(DeliveryCause)(0),                      // 0: carillon.v1.DeliveryCause
+	(ErasureState)(0),                       // 1: carillon.v1.ErasureState
+	(DeliveryStep_Stage)(0),                 // 2: carillon.v1.DeliveryStep.Stage
+	(DeliveryStep_Outcome)(0),               // 3: carillon.v1.DeliveryStep.Outcome
+	(WebhookResult_Outcome)(0),              // 4: carillon.v1.WebhookResult.Outcome
+	(RecentError_Kind)(0),                   // 5: carillon.v1.RecentError.Kind
+	(*User)(nil),                            // 6: carillon.v1.User
+	(*Ban)(nil),                             // 7: carillon.v1.Ban
+	(*UpdateUsersRequest)(nil),              // 8: carillon.v1.UpdateUsersRequest
+	(*UserUpdate)(nil),                      // 9: carillon.v1.UserUpdate
+	(*LockedFields)(nil),                    // 10: carillon.v1.LockedFields
+	(*UserTags)(nil),                        // 11: carillon.v1.UserTags
+	(*UpdateUsersResponse)(nil),             // 12: carillon.v1.UpdateUsersResponse
+	(*GetUsersRequest)(nil),                 // 13: carillon.v1.GetUsersRequest
+	(*GetUsersResponse)(nil),                // 14: carillon.v1.GetUsersResponse
+	(*ShardLocation)(nil),                   // 15: carillon.v1.ShardLocation
+	(*InspectUserRequest)(nil),              // 16: carillon.v1.InspectUserRequest
+	(*InspectUserResponse)(nil),             // 17: carillon.v1.InspectUserResponse
+	(*InspectedDevice)(nil),                 // 18: carillon.v1.InspectedDevice
+	(*BadgeRow)(nil),                        // 19: carillon.v1.BadgeRow
+	(*InspectConversationRequest)(nil),      // 20: carillon.v1.InspectConversationRequest
+	(*InspectConversationResponse)(nil),     // 21: carillon.v1.InspectConversationResponse
+	(*InspectedMember)(nil),                 // 22: carillon.v1.InspectedMember
+	(*ExplainDeliveryRequest)(nil),          // 23: carillon.v1.ExplainDeliveryRequest
+	(*ExplainDeliveryResponse)(nil),         // 24: carillon.v1.ExplainDeliveryResponse
+	(*DeliveryStep)(nil),                    // 25: carillon.v1.DeliveryStep
+	(*SearchUsersRequest)(nil),              // 26: carillon.v1.SearchUsersRequest
+	(*SearchUsersResponse)(nil),             // 27: carillon.v1.SearchUsersResponse
+	(*SearchGroupsRequest)(nil),             // 28: carillon.v1.SearchGroupsRequest
+	(*SearchGroupsResponse)(nil),            // 29: carillon.v1.SearchGroupsResponse
+	(*BanUserRequest)(nil),                  // 30: carillon.v1.BanUserRequest
+	(*BanUserResponse)(nil),                 // 31: carillon.v1.BanUserResponse
+	(*ReactivateUserRequest)(nil),           // 32: carillon.v1.ReactivateUserRequest
+	(*ReactivateUserResponse)(nil),          // 33: carillon.v1.ReactivateUserResponse
+	(*EraseUserRequest)(nil),                // 34: carillon.v1.EraseUserRequest
+	(*EraseUserResponse)(nil),               // 35: carillon.v1.EraseUserResponse
+	(*GetErasureRequest)(nil),               // 36: carillon.v1.GetErasureRequest
+	(*GetErasureResponse)(nil),              // 37: carillon.v1.GetErasureResponse
+	(*Erasure)(nil),                         // 38: carillon.v1.Erasure
+	(*Tenant)(nil),                          // 39: carillon.v1.Tenant
+	(*TenantBudgets)(nil),                   // 40: carillon.v1.TenantBudgets
+	(*TenantUsage)(nil),                     // 41: carillon.v1.TenantUsage
+	(*TenantErasure)(nil),                   // 42: carillon.v1.TenantErasure
+	(*ListTenantsRequest)(nil),              // 43: carillon.v1.ListTenantsRequest
+	(*ListTenantsResponse)(nil),             // 44: carillon.v1.ListTenantsResponse
+	(*GetTenantRequest)(nil),                // 45: carillon.v1.GetTenantRequest
+	(*GetTenantResponse)(nil),               // 46: carillon.v1.GetTenantResponse
+	(*TenantCounts)(nil),                    // 47: carillon.v1.TenantCounts
+	(*ListTenantUsersRequest)(nil),          // 48: carillon.v1.ListTenantUsersRequest
+	(*ListTenantUsersResponse)(nil),         // 49: carillon.v1.ListTenantUsersResponse
+	(*ListTenantConversationsRequest)(nil),  // 50: carillon.v1.ListTenantConversationsRequest
+	(*ListTenantConversationsResponse)(nil), // 51: carillon.v1.ListTenantConversationsResponse
+	(*UpdateTenantRequest)(nil),             // 52: carillon.v1.UpdateTenantRequest
+	(*UpdateTenantResponse)(nil),            // 53: carillon.v1.UpdateTenantResponse
+	(*EraseTenantRequest)(nil),              // 54: carillon.v1.EraseTenantRequest
+	(*EraseTenantResponse)(nil),             // 55: carillon.v1.EraseTenantResponse
+	(*DeleteUserRequest)(nil),               // 56: carillon.v1.DeleteUserRequest
+	(*DeleteUserResponse)(nil),              // 57: carillon.v1.DeleteUserResponse
+	(*SignOutUserRequest)(nil),              // 58: carillon.v1.SignOutUserRequest
+	(*SignOutUserResponse)(nil),             // 59: carillon.v1.SignOutUserResponse
+	(*RevokeTokensRequest)(nil),             // 60: carillon.v1.RevokeTokensRequest
+	(*RevokeTokensResponse)(nil),            // 61: carillon.v1.RevokeTokensResponse
+	(*ImportMessagesRequest)(nil),           // 62: carillon.v1.ImportMessagesRequest
+	(*ImportedMessage)(nil),                 // 63: carillon.v1.ImportedMessage
+	(*ImportMessagesResponse)(nil),          // 64: carillon.v1.ImportMessagesResponse
+	(*ImportAnnotationsRequest)(nil),        // 65: carillon.v1.ImportAnnotationsRequest
+	(*ImportedAnnotation)(nil),              // 66: carillon.v1.ImportedAnnotation
+	(*ImportAnnotationsResponse)(nil),       // 67: carillon.v1.ImportAnnotationsResponse
+	(*RejectedAnnotation)(nil),              // 68: carillon.v1.RejectedAnnotation
+	(*ListDeadLettersRequest)(nil),          // 69: carillon.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),         // 70: carillon.v1.ListDeadLettersResponse
+	(*DeadLetter)(nil),                      // 71: carillon.v1.DeadLetter
+	(*DeleteDeadLettersRequest)(nil),        // 72: carillon.v1.DeleteDeadLettersRequest
+	(*DeleteDeadLettersResponse)(nil),       // 73: carillon.v1.DeleteDeadLettersResponse
+	(*RetryDeadLettersRequest)(nil),         // 74: carillon.v1.RetryDeadLettersRequest
+	(*RetryDeadLettersResponse)(nil),        // 75: carillon.v1.RetryDeadLettersResponse
+	(*RetriedDeadLetter)(nil),               // 76: carillon.v1.RetriedDeadLetter
+	(*TestWebhookRequest)(nil),              // 77: carillon.v1.TestWebhookRequest
+	(*TestWebhookResponse)(nil),             // 78: carillon.v1.TestWebhookResponse
+	(*WebhookResult)(nil),                   // 79: carillon.v1.WebhookResult
+	(*ListRecentErrorsRequest)(nil),         // 80: carillon.v1.ListRecentErrorsRequest
+	(*ListRecentErrorsResponse)(nil),        // 81: carillon.v1.ListRecentErrorsResponse
+	(*RecentError)(nil),                     // 82: carillon.v1.RecentError
+	(*CheckTokenRequest)(nil),               // 83: carillon.v1.CheckTokenRequest
+	(*CheckTokenResponse)(nil),              // 84: carillon.v1.CheckTokenResponse
+	(*TokenCheck)(nil),                      // 85: carillon.v1.TokenCheck
+	(*SendNotificationRequest)(nil),         // 86: carillon.v1.SendNotificationRequest
+	(*SendNotificationResponse)(nil),        // 87: carillon.v1.SendNotificationResponse
+	(*TestPushTargetsRequest)(nil),          // 88: carillon.v1.TestPushTargetsRequest
+	(*TestPushTargetsResponse)(nil),         // 89: carillon.v1.TestPushTargetsResponse
+	(*Profile)(nil),                         // 90: carillon.v1.Profile
+	(*ProfileUpdate)(nil),                   // 91: carillon.v1.ProfileUpdate
+	(*Presence)(nil),                        // 92: carillon.v1.Presence
+	(*UserSettings)(nil),                    // 93: carillon.v1.UserSettings
+	(*Device)(nil),                          // 94: carillon.v1.Device
+	(NotificationLevel)(0),                  // 95: carillon.v1.NotificationLevel
+	(*Conversation)(nil),                    // 96: carillon.v1.Conversation
+	(*Member)(nil),                          // 97: carillon.v1.Member
+	(*Content)(nil),                         // 98: carillon.v1.Content
+	(*Edit)(nil),                            // 99: carillon.v1.Edit
+	(*WebhookEvent)(nil),                    // 100: carillon.v1.WebhookEvent
+	(*SearchRequest)(nil),                   // 101: carillon.v1.SearchRequest
+	(*SearchResponse)(nil),                  // 102: carillon.v1.SearchResponse
 }
 var file_carillon_v1_backend_proto_depIdxs = []int32{
-	73, // 0: carillon.v1.User.profile:type_name -> carillon.v1.Profile
-	7,  // 1: carillon.v1.User.ban:type_name -> carillon.v1.Ban
-	9,  // 2: carillon.v1.UpdateUsersRequest.users:type_name -> carillon.v1.UserUpdate
-	74, // 3: carillon.v1.UserUpdate.update:type_name -> carillon.v1.ProfileUpdate
-	11, // 4: carillon.v1.UserUpdate.tags:type_name -> carillon.v1.UserTags
-	10, // 5: carillon.v1.UserUpdate.locked_fields:type_name -> carillon.v1.LockedFields
-	6,  // 6: carillon.v1.UpdateUsersResponse.users:type_name -> carillon.v1.User
-	6,  // 7: carillon.v1.GetUsersResponse.users:type_name -> carillon.v1.User
-	6,  // 8: carillon.v1.InspectUserResponse.user:type_name -> carillon.v1.User
-	15, // 9: carillon.v1.InspectUserResponse.location:type_name -> carillon.v1.ShardLocation
-	75, // 10: carillon.v1.InspectUserResponse.presence:type_name -> carillon.v1.Presence
-	76, // 11: carillon.v1.InspectUserResponse.settings:type_name -> carillon.v1.UserSettings
-	18, // 12: carillon.v1.InspectUserResponse.devices:type_name -> carillon.v1.InspectedDevice
-	19, // 13: carillon.v1.InspectUserResponse.badge_rows:type_name -> carillon.v1.BadgeRow
-	77, // 14: carillon.v1.InspectedDevice.device:type_name -> carillon.v1.Device
-	78, // 15: carillon.v1.BadgeRow.level:type_name -> carillon.v1.NotificationLevel
-	79, // 16: carillon.v1.InspectConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	15, // 17: carillon.v1.InspectConversationResponse.location:type_name -> carillon.v1.ShardLocation
-	22, // 18: carillon.v1.InspectConversationResponse.members:type_name -> carillon.v1.InspectedMember
-	80, // 19: carillon.v1.InspectedMember.member:type_name -> carillon.v1.Member
-	0,  // 20: carillon.v1.ExplainDeliveryResponse.cause:type_name -> carillon.v1.DeliveryCause
-	25, // 21: carillon.v1.ExplainDeliveryResponse.steps:type_name -> carillon.v1.DeliveryStep
-	15, // 22: carillon.v1.ExplainDeliveryResponse.conversation_location:type_name -> carillon.v1.ShardLocation
-	15, // 23: carillon.v1.ExplainDeliveryResponse.user_location:type_name -> carillon.v1.ShardLocation
-	2,  // 24: carillon.v1.DeliveryStep.stage:type_name -> carillon.v1.DeliveryStep.Stage
-	3,  // 25: carillon.v1.DeliveryStep.outcome:type_name -> carillon.v1.DeliveryStep.Outcome
-	0,  // 26: carillon.v1.DeliveryStep.cause:type_name -> carillon.v1.DeliveryCause
-	6,  // 27: carillon.v1.SearchUsersResponse.users:type_name -> carillon.v1.User
-	79, // 28: carillon.v1.SearchGroupsResponse.groups:type_name -> carillon.v1.Conversation
-	6,  // 29: carillon.v1.BanUserResponse.user:type_name -> carillon.v1.User
-	6,  // 30: carillon.v1.ReactivateUserResponse.user:type_name -> carillon.v1.User
-	38, // 31: carillon.v1.EraseUserResponse.erasure:type_name -> carillon.v1.Erasure
-	38, // 32: carillon.v1.GetErasureResponse.erasure:type_name -> carillon.v1.Erasure
-	1,  // 33: carillon.v1.Erasure.state:type_name -> carillon.v1.ErasureState
-	6,  // 34: carillon.v1.DeleteUserResponse.user:type_name -> carillon.v1.User
-	6,  // 35: carillon.v1.RevokeTokensResponse.user:type_name -> carillon.v1.User
-	46, // 36: carillon.v1.ImportMessagesRequest.messages:type_name -> carillon.v1.ImportedMessage
-	81, // 37: carillon.v1.ImportedMessage.content:type_name -> carillon.v1.Content
-	82, // 38: carillon.v1.ImportedMessage.edits:type_name -> carillon.v1.Edit
-	49, // 39: carillon.v1.ImportAnnotationsRequest.annotations:type_name -> carillon.v1.ImportedAnnotation
-	51, // 40: carillon.v1.ImportAnnotationsResponse.rejected:type_name -> carillon.v1.RejectedAnnotation
-	54, // 41: carillon.v1.ListDeadLettersResponse.events:type_name -> carillon.v1.DeadLetter
-	83, // 42: carillon.v1.DeadLetter.event:type_name -> carillon.v1.WebhookEvent
-	59, // 43: carillon.v1.RetryDeadLettersResponse.events:type_name -> carillon.v1.RetriedDeadLetter
-	62, // 44: carillon.v1.RetriedDeadLetter.result:type_name -> carillon.v1.WebhookResult
-	62, // 45: carillon.v1.TestWebhookResponse.result:type_name -> carillon.v1.WebhookResult
-	4,  // 46: carillon.v1.WebhookResult.outcome:type_name -> carillon.v1.WebhookResult.Outcome
-	5,  // 47: carillon.v1.ListRecentErrorsRequest.kind:type_name -> carillon.v1.RecentError.Kind
-	65, // 48: carillon.v1.ListRecentErrorsResponse.errors:type_name -> carillon.v1.RecentError
-	5,  // 49: carillon.v1.RecentError.kind:type_name -> carillon.v1.RecentError.Kind
-	68, // 50: carillon.v1.CheckTokenResponse.checks:type_name -> carillon.v1.TokenCheck
-	77, // 51: carillon.v1.TestPushTargetsResponse.devices:type_name -> carillon.v1.Device
-	8,  // 52: carillon.v1.Backend.UpdateUsers:input_type -> carillon.v1.UpdateUsersRequest
-	13, // 53: carillon.v1.Backend.GetUsers:input_type -> carillon.v1.GetUsersRequest
-	16, // 54: carillon.v1.Backend.InspectUser:input_type -> carillon.v1.InspectUserRequest
-	20, // 55: carillon.v1.Backend.InspectConversation:input_type -> carillon.v1.InspectConversationRequest
-	23, // 56: carillon.v1.Backend.ExplainDelivery:input_type -> carillon.v1.ExplainDeliveryRequest
-	26, // 57: carillon.v1.Backend.SearchUsers:input_type -> carillon.v1.SearchUsersRequest
-	28, // 58: carillon.v1.Backend.SearchGroups:input_type -> carillon.v1.SearchGroupsRequest
-	84, // 59: carillon.v1.Backend.SearchMessages:input_type -> carillon.v1.SearchRequest
-	30, // 60: carillon.v1.Backend.BanUser:input_type -> carillon.v1.BanUserRequest
-	32, // 61: carillon.v1.Backend.ReactivateUser:input_type -> carillon.v1.ReactivateUserRequest
-	39, // 62: carillon.v1.Backend.DeleteUser:input_type -> carillon.v1.DeleteUserRequest
-	34, // 63: carillon.v1.Backend.EraseUser:input_type -> carillon.v1.EraseUserRequest
-	36, // 64: carillon.v1.Backend.GetErasure:input_type -> carillon.v1.GetErasureRequest
-	41, // 65: carillon.v1.Backend.SignOutUser:input_type -> carillon.v1.SignOutUserRequest
-	43, // 66: carillon.v1.Backend.RevokeTokens:input_type -> carillon.v1.RevokeTokensRequest
-	45, // 67: carillon.v1.Backend.ImportMessages:input_type -> carillon.v1.ImportMessagesRequest
-	48, // 68: carillon.v1.Backend.ImportAnnotations:input_type -> carillon.v1.ImportAnnotationsRequest
-	52, // 69: carillon.v1.Backend.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
-	55, // 70: carillon.v1.Backend.DeleteDeadLetters:input_type -> carillon.v1.DeleteDeadLettersRequest
-	57, // 71: carillon.v1.Backend.RetryDeadLetters:input_type -> carillon.v1.RetryDeadLettersRequest
-	60, // 72: carillon.v1.Backend.TestWebhook:input_type -> carillon.v1.TestWebhookRequest
-	63, // 73: carillon.v1.Backend.ListRecentErrors:input_type -> carillon.v1.ListRecentErrorsRequest
-	66, // 74: carillon.v1.Backend.CheckToken:input_type -> carillon.v1.CheckTokenRequest
-	69, // 75: carillon.v1.Backend.SendNotification:input_type -> carillon.v1.SendNotificationRequest
-	71, // 76: carillon.v1.Backend.TestPushTargets:input_type -> carillon.v1.TestPushTargetsRequest
-	12, // 77: carillon.v1.Backend.UpdateUsers:output_type -> carillon.v1.UpdateUsersResponse
-	14, // 78: carillon.v1.Backend.GetUsers:output_type -> carillon.v1.GetUsersResponse
-	17, // 79: carillon.v1.Backend.InspectUser:output_type -> carillon.v1.InspectUserResponse
-	21, // 80: carillon.v1.Backend.InspectConversation:output_type -> carillon.v1.InspectConversationResponse
-	24, // 81: carillon.v1.Backend.ExplainDelivery:output_type -> carillon.v1.ExplainDeliveryResponse
-	27, // 82: carillon.v1.Backend.SearchUsers:output_type -> carillon.v1.SearchUsersResponse
-	29, // 83: carillon.v1.Backend.SearchGroups:output_type -> carillon.v1.SearchGroupsResponse
-	85, // 84: carillon.v1.Backend.SearchMessages:output_type -> carillon.v1.SearchResponse
-	31, // 85: carillon.v1.Backend.BanUser:output_type -> carillon.v1.BanUserResponse
-	33, // 86: carillon.v1.Backend.ReactivateUser:output_type -> carillon.v1.ReactivateUserResponse
-	40, // 87: carillon.v1.Backend.DeleteUser:output_type -> carillon.v1.DeleteUserResponse
-	35, // 88: carillon.v1.Backend.EraseUser:output_type -> carillon.v1.EraseUserResponse
-	37, // 89: carillon.v1.Backend.GetErasure:output_type -> carillon.v1.GetErasureResponse
-	42, // 90: carillon.v1.Backend.SignOutUser:output_type -> carillon.v1.SignOutUserResponse
-	44, // 91: carillon.v1.Backend.RevokeTokens:output_type -> carillon.v1.RevokeTokensResponse
-	47, // 92: carillon.v1.Backend.ImportMessages:output_type -> carillon.v1.ImportMessagesResponse
-	50, // 93: carillon.v1.Backend.ImportAnnotations:output_type -> carillon.v1.ImportAnnotationsResponse
-	53, // 94: carillon.v1.Backend.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
-	56, // 95: carillon.v1.Backend.DeleteDeadLetters:output_type -> carillon.v1.DeleteDeadLettersResponse
-	58, // 96: carillon.v1.Backend.RetryDeadLetters:output_type -> carillon.v1.RetryDeadLettersResponse
-	61, // 97: carillon.v1.Backend.TestWebhook:output_type -> carillon.v1.TestWebhookResponse
-	64, // 98: carillon.v1.Backend.ListRecentErrors:output_type -> carillon.v1.ListRecentErrorsResponse
-	67, // 99: carillon.v1.Backend.CheckToken:output_type -> carillon.v1.CheckTokenResponse
-	70, // 100: carillon.v1.Backend.SendNotification:output_type -> carillon.v1.SendNotificationResponse
-	72, // 101: carillon.v1.Backend.TestPushTargets:output_type -> carillon.v1.TestPushTargetsResponse
-	77, // [77:102] is the sub-list for method output_type
-	52, // [52:77] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	90,  // 0: carillon.v1.User.profile:type_name -> carillon.v1.Profile
+	7,   // 1: carillon.v1.User.ban:type_name -> carillon.v1.Ban
+	9,   // 2: carillon.v1.UpdateUsersRequest.users:type_name -> carillon.v1.UserUpdate
+	91,  // 3: carillon.v1.UserUpdate.update:type_name -> carillon.v1.ProfileUpdate
+	11,  // 4: carillon.v1.UserUpdate.tags:type_name -> carillon.v1.UserTags
+	10,  // 5: carillon.v1.UserUpdate.locked_fields:type_name -> carillon.v1.LockedFields
+	6,   // 6: carillon.v1.UpdateUsersResponse.users:type_name -> carillon.v1.User
+	6,   // 7: carillon.v1.GetUsersResponse.users:type_name -> carillon.v1.User
+	6,   // 8: carillon.v1.InspectUserResponse.user:type_name -> carillon.v1.User
+	15,  // 9: carillon.v1.InspectUserResponse.location:type_name -> carillon.v1.ShardLocation
+	92,  // 10: carillon.v1.InspectUserResponse.presence:type_name -> carillon.v1.Presence
+	93,  // 11: carillon.v1.InspectUserResponse.settings:type_name -> carillon.v1.UserSettings
+	18,  // 12: carillon.v1.InspectUserResponse.devices:type_name -> carillon.v1.InspectedDevice
+	19,  // 13: carillon.v1.InspectUserResponse.badge_rows:type_name -> carillon.v1.BadgeRow
+	94,  // 14: carillon.v1.InspectedDevice.device:type_name -> carillon.v1.Device
+	95,  // 15: carillon.v1.BadgeRow.level:type_name -> carillon.v1.NotificationLevel
+	96,  // 16: carillon.v1.InspectConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	15,  // 17: carillon.v1.InspectConversationResponse.location:type_name -> carillon.v1.ShardLocation
+	22,  // 18: carillon.v1.InspectConversationResponse.members:type_name -> carillon.v1.InspectedMember
+	97,  // 19: carillon.v1.InspectedMember.member:type_name -> carillon.v1.Member
+	0,   // 20: carillon.v1.ExplainDeliveryResponse.cause:type_name -> carillon.v1.DeliveryCause
+	25,  // 21: carillon.v1.ExplainDeliveryResponse.steps:type_name -> carillon.v1.DeliveryStep
+	15,  // 22: carillon.v1.ExplainDeliveryResponse.conversation_location:type_name -> carillon.v1.ShardLocation
+	15,  // 23: carillon.v1.ExplainDeliveryResponse.user_location:type_name -> carillon.v1.ShardLocation
+	2,   // 24: carillon.v1.DeliveryStep.stage:type_name -> carillon.v1.DeliveryStep.Stage
+	3,   // 25: carillon.v1.DeliveryStep.outcome:type_name -> carillon.v1.DeliveryStep.Outcome
+	0,   // 26: carillon.v1.DeliveryStep.cause:type_name -> carillon.v1.DeliveryCause
+	6,   // 27: carillon.v1.SearchUsersResponse.users:type_name -> carillon.v1.User
+	96,  // 28: carillon.v1.SearchGroupsResponse.groups:type_name -> carillon.v1.Conversation
+	6,   // 29: carillon.v1.BanUserResponse.user:type_name -> carillon.v1.User
+	6,   // 30: carillon.v1.ReactivateUserResponse.user:type_name -> carillon.v1.User
+	38,  // 31: carillon.v1.EraseUserResponse.erasure:type_name -> carillon.v1.Erasure
+	38,  // 32: carillon.v1.GetErasureResponse.erasure:type_name -> carillon.v1.Erasure
+	1,   // 33: carillon.v1.Erasure.state:type_name -> carillon.v1.ErasureState
+	40,  // 34: carillon.v1.Tenant.budgets:type_name -> carillon.v1.TenantBudgets
+	40,  // 35: carillon.v1.Tenant.effective_budgets:type_name -> carillon.v1.TenantBudgets
+	41,  // 36: carillon.v1.Tenant.usage:type_name -> carillon.v1.TenantUsage
+	42,  // 37: carillon.v1.Tenant.erasure:type_name -> carillon.v1.TenantErasure
+	1,   // 38: carillon.v1.TenantErasure.state:type_name -> carillon.v1.ErasureState
+	39,  // 39: carillon.v1.ListTenantsResponse.tenants:type_name -> carillon.v1.Tenant
+	39,  // 40: carillon.v1.GetTenantResponse.tenant:type_name -> carillon.v1.Tenant
+	47,  // 41: carillon.v1.GetTenantResponse.counts:type_name -> carillon.v1.TenantCounts
+	6,   // 42: carillon.v1.ListTenantUsersResponse.users:type_name -> carillon.v1.User
+	40,  // 43: carillon.v1.UpdateTenantRequest.budgets:type_name -> carillon.v1.TenantBudgets
+	39,  // 44: carillon.v1.UpdateTenantResponse.tenant:type_name -> carillon.v1.Tenant
+	39,  // 45: carillon.v1.EraseTenantResponse.tenant:type_name -> carillon.v1.Tenant
+	6,   // 46: carillon.v1.DeleteUserResponse.user:type_name -> carillon.v1.User
+	6,   // 47: carillon.v1.RevokeTokensResponse.user:type_name -> carillon.v1.User
+	63,  // 48: carillon.v1.ImportMessagesRequest.messages:type_name -> carillon.v1.ImportedMessage
+	98,  // 49: carillon.v1.ImportedMessage.content:type_name -> carillon.v1.Content
+	99,  // 50: carillon.v1.ImportedMessage.edits:type_name -> carillon.v1.Edit
+	66,  // 51: carillon.v1.ImportAnnotationsRequest.annotations:type_name -> carillon.v1.ImportedAnnotation
+	68,  // 52: carillon.v1.ImportAnnotationsResponse.rejected:type_name -> carillon.v1.RejectedAnnotation
+	71,  // 53: carillon.v1.ListDeadLettersResponse.events:type_name -> carillon.v1.DeadLetter
+	100, // 54: carillon.v1.DeadLetter.event:type_name -> carillon.v1.WebhookEvent
+	76,  // 55: carillon.v1.RetryDeadLettersResponse.events:type_name -> carillon.v1.RetriedDeadLetter
+	79,  // 56: carillon.v1.RetriedDeadLetter.result:type_name -> carillon.v1.WebhookResult
+	79,  // 57: carillon.v1.TestWebhookResponse.result:type_name -> carillon.v1.WebhookResult
+	4,   // 58: carillon.v1.WebhookResult.outcome:type_name -> carillon.v1.WebhookResult.Outcome
+	5,   // 59: carillon.v1.ListRecentErrorsRequest.kind:type_name -> carillon.v1.RecentError.Kind
+	82,  // 60: carillon.v1.ListRecentErrorsResponse.errors:type_name -> carillon.v1.RecentError
+	5,   // 61: carillon.v1.RecentError.kind:type_name -> carillon.v1.RecentError.Kind
+	85,  // 62: carillon.v1.CheckTokenResponse.checks:type_name -> carillon.v1.TokenCheck
+	94,  // 63: carillon.v1.TestPushTargetsResponse.devices:type_name -> carillon.v1.Device
+	8,   // 64: carillon.v1.Backend.UpdateUsers:input_type -> carillon.v1.UpdateUsersRequest
+	13,  // 65: carillon.v1.Backend.GetUsers:input_type -> carillon.v1.GetUsersRequest
+	16,  // 66: carillon.v1.Backend.InspectUser:input_type -> carillon.v1.InspectUserRequest
+	20,  // 67: carillon.v1.Backend.InspectConversation:input_type -> carillon.v1.InspectConversationRequest
+	23,  // 68: carillon.v1.Backend.ExplainDelivery:input_type -> carillon.v1.ExplainDeliveryRequest
+	26,  // 69: carillon.v1.Backend.SearchUsers:input_type -> carillon.v1.SearchUsersRequest
+	28,  // 70: carillon.v1.Backend.SearchGroups:input_type -> carillon.v1.SearchGroupsRequest
+	101, // 71: carillon.v1.Backend.SearchMessages:input_type -> carillon.v1.SearchRequest
+	30,  // 72: carillon.v1.Backend.BanUser:input_type -> carillon.v1.BanUserRequest
+	32,  // 73: carillon.v1.Backend.ReactivateUser:input_type -> carillon.v1.ReactivateUserRequest
+	56,  // 74: carillon.v1.Backend.DeleteUser:input_type -> carillon.v1.DeleteUserRequest
+	34,  // 75: carillon.v1.Backend.EraseUser:input_type -> carillon.v1.EraseUserRequest
+	36,  // 76: carillon.v1.Backend.GetErasure:input_type -> carillon.v1.GetErasureRequest
+	43,  // 77: carillon.v1.Backend.ListTenants:input_type -> carillon.v1.ListTenantsRequest
+	45,  // 78: carillon.v1.Backend.GetTenant:input_type -> carillon.v1.GetTenantRequest
+	48,  // 79: carillon.v1.Backend.ListTenantUsers:input_type -> carillon.v1.ListTenantUsersRequest
+	50,  // 80: carillon.v1.Backend.ListTenantConversations:input_type -> carillon.v1.ListTenantConversationsRequest
+	52,  // 81: carillon.v1.Backend.UpdateTenant:input_type -> carillon.v1.UpdateTenantRequest
+	54,  // 82: carillon.v1.Backend.EraseTenant:input_type -> carillon.v1.EraseTenantRequest
+	58,  // 83: carillon.v1.Backend.SignOutUser:input_type -> carillon.v1.SignOutUserRequest
+	60,  // 84: carillon.v1.Backend.RevokeTokens:input_type -> carillon.v1.RevokeTokensRequest
+	62,  // 85: carillon.v1.Backend.ImportMessages:input_type -> carillon.v1.ImportMessagesRequest
+	65,  // 86: carillon.v1.Backend.ImportAnnotations:input_type -> carillon.v1.ImportAnnotationsRequest
+	69,  // 87: carillon.v1.Backend.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
+	72,  // 88: carillon.v1.Backend.DeleteDeadLetters:input_type -> carillon.v1.DeleteDeadLettersRequest
+	74,  // 89: carillon.v1.Backend.RetryDeadLetters:input_type -> carillon.v1.RetryDeadLettersRequest
+	77,  // 90: carillon.v1.Backend.TestWebhook:input_type -> carillon.v1.TestWebhookRequest
+	80,  // 91: carillon.v1.Backend.ListRecentErrors:input_type -> carillon.v1.ListRecentErrorsRequest
+	83,  // 92: carillon.v1.Backend.CheckToken:input_type -> carillon.v1.CheckTokenRequest
+	86,  // 93: carillon.v1.Backend.SendNotification:input_type -> carillon.v1.SendNotificationRequest
+	88,  // 94: carillon.v1.Backend.TestPushTargets:input_type -> carillon.v1.TestPushTargetsRequest
+	12,  // 95: carillon.v1.Backend.UpdateUsers:output_type -> carillon.v1.UpdateUsersResponse
+	14,  // 96: carillon.v1.Backend.GetUsers:output_type -> carillon.v1.GetUsersResponse
+	17,  // 97: carillon.v1.Backend.InspectUser:output_type -> carillon.v1.InspectUserResponse
+	21,  // 98: carillon.v1.Backend.InspectConversation:output_type -> carillon.v1.InspectConversationResponse
+	24,  // 99: carillon.v1.Backend.ExplainDelivery:output_type -> carillon.v1.ExplainDeliveryResponse
+	27,  // 100: carillon.v1.Backend.SearchUsers:output_type -> carillon.v1.SearchUsersResponse
+	29,  // 101: carillon.v1.Backend.SearchGroups:output_type -> carillon.v1.SearchGroupsResponse
+	102, // 102: carillon.v1.Backend.SearchMessages:output_type -> carillon.v1.SearchResponse
+	31,  // 103: carillon.v1.Backend.BanUser:output_type -> carillon.v1.BanUserResponse
+	33,  // 104: carillon.v1.Backend.ReactivateUser:output_type -> carillon.v1.ReactivateUserResponse
+	57,  // 105: carillon.v1.Backend.DeleteUser:output_type -> carillon.v1.DeleteUserResponse
+	35,  // 106: carillon.v1.Backend.EraseUser:output_type -> carillon.v1.EraseUserResponse
+	37,  // 107: carillon.v1.Backend.GetErasure:output_type -> carillon.v1.GetErasureResponse
+	44,  // 108: carillon.v1.Backend.ListTenants:output_type -> carillon.v1.ListTenantsResponse
+	46,  // 109: carillon.v1.Backend.GetTenant:output_type -> carillon.v1.GetTenantResponse
+	49,  // 110: carillon.v1.Backend.ListTenantUsers:output_type -> carillon.v1.ListTenantUsersResponse
+	51,  // 111: carillon.v1.Backend.ListTenantConversations:output_type -> carillon.v1.ListTenantConversationsResponse
+	53,  // 112: carillon.v1.Backend.UpdateTenant:output_type -> carillon.v1.UpdateTenantResponse
+	55,  // 113: carillon.v1.Backend.EraseTenant:output_type -> carillon.v1.EraseTenantResponse
+	59,  // 114: carillon.v1.Backend.SignOutUser:output_type -> carillon.v1.SignOutUserResponse
+	61,  // 115: carillon.v1.Backend.RevokeTokens:output_type -> carillon.v1.RevokeTokensResponse
+	64,  // 116: carillon.v1.Backend.ImportMessages:output_type -> carillon.v1.ImportMessagesResponse
+	67,  // 117: carillon.v1.Backend.ImportAnnotations:output_type -> carillon.v1.ImportAnnotationsResponse
+	70,  // 118: carillon.v1.Backend.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
+	73,  // 119: carillon.v1.Backend.DeleteDeadLetters:output_type -> carillon.v1.DeleteDeadLettersResponse
+	75,  // 120: carillon.v1.Backend.RetryDeadLetters:output_type -> carillon.v1.RetryDeadLettersResponse
+	78,  // 121: carillon.v1.Backend.TestWebhook:output_type -> carillon.v1.TestWebhookResponse
+	81,  // 122: carillon.v1.Backend.ListRecentErrors:output_type -> carillon.v1.ListRecentErrorsResponse
+	84,  // 123: carillon.v1.Backend.CheckToken:output_type -> carillon.v1.CheckTokenResponse
+	87,  // 124: carillon.v1.Backend.SendNotification:output_type -> carillon.v1.SendNotificationResponse
+	89,  // 125: carillon.v1.Backend.TestPushTargets:output_type -> carillon.v1.TestPushTargetsResponse
+	95,  // [95:126] is the sub-list for method output_type
+	64,  // [64:95] is the sub-list for method input_type
+	64,  // [64:64] is the sub-list for extension type_name
+	64,  // [64:64] is the sub-list for extension extendee
+	0,   // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_backend_proto_init() }
@@ -5213,14 +6395,16 @@ func file_carillon_v1_backend_proto_init() {
 		(*User_Ban)(nil),
 		(*User_DeletedAtMs)(nil),
 	}
-	file_carillon_v1_backend_proto_msgTypes[43].OneofWrappers = []any{}
+	file_carillon_v1_backend_proto_msgTypes[34].OneofWrappers = []any{}
+	file_carillon_v1_backend_proto_msgTypes[46].OneofWrappers = []any{}
+	file_carillon_v1_backend_proto_msgTypes[60].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_backend_proto_rawDesc), len(file_carillon_v1_backend_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   67,
+			NumMessages:   84,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

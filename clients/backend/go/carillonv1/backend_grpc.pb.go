@@ -26,31 +26,37 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Backend_UpdateUsers_FullMethodName         = "/carillon.v1.Backend/UpdateUsers"
-	Backend_GetUsers_FullMethodName            = "/carillon.v1.Backend/GetUsers"
-	Backend_InspectUser_FullMethodName         = "/carillon.v1.Backend/InspectUser"
-	Backend_InspectConversation_FullMethodName = "/carillon.v1.Backend/InspectConversation"
-	Backend_ExplainDelivery_FullMethodName     = "/carillon.v1.Backend/ExplainDelivery"
-	Backend_SearchUsers_FullMethodName         = "/carillon.v1.Backend/SearchUsers"
-	Backend_SearchGroups_FullMethodName        = "/carillon.v1.Backend/SearchGroups"
-	Backend_SearchMessages_FullMethodName      = "/carillon.v1.Backend/SearchMessages"
-	Backend_BanUser_FullMethodName             = "/carillon.v1.Backend/BanUser"
-	Backend_ReactivateUser_FullMethodName      = "/carillon.v1.Backend/ReactivateUser"
-	Backend_DeleteUser_FullMethodName          = "/carillon.v1.Backend/DeleteUser"
-	Backend_EraseUser_FullMethodName           = "/carillon.v1.Backend/EraseUser"
-	Backend_GetErasure_FullMethodName          = "/carillon.v1.Backend/GetErasure"
-	Backend_SignOutUser_FullMethodName         = "/carillon.v1.Backend/SignOutUser"
-	Backend_RevokeTokens_FullMethodName        = "/carillon.v1.Backend/RevokeTokens"
-	Backend_ImportMessages_FullMethodName      = "/carillon.v1.Backend/ImportMessages"
-	Backend_ImportAnnotations_FullMethodName   = "/carillon.v1.Backend/ImportAnnotations"
-	Backend_ListDeadLetters_FullMethodName     = "/carillon.v1.Backend/ListDeadLetters"
-	Backend_DeleteDeadLetters_FullMethodName   = "/carillon.v1.Backend/DeleteDeadLetters"
-	Backend_RetryDeadLetters_FullMethodName    = "/carillon.v1.Backend/RetryDeadLetters"
-	Backend_TestWebhook_FullMethodName         = "/carillon.v1.Backend/TestWebhook"
-	Backend_ListRecentErrors_FullMethodName    = "/carillon.v1.Backend/ListRecentErrors"
-	Backend_CheckToken_FullMethodName          = "/carillon.v1.Backend/CheckToken"
-	Backend_SendNotification_FullMethodName    = "/carillon.v1.Backend/SendNotification"
-	Backend_TestPushTargets_FullMethodName     = "/carillon.v1.Backend/TestPushTargets"
+	Backend_UpdateUsers_FullMethodName             = "/carillon.v1.Backend/UpdateUsers"
+	Backend_GetUsers_FullMethodName                = "/carillon.v1.Backend/GetUsers"
+	Backend_InspectUser_FullMethodName             = "/carillon.v1.Backend/InspectUser"
+	Backend_InspectConversation_FullMethodName     = "/carillon.v1.Backend/InspectConversation"
+	Backend_ExplainDelivery_FullMethodName         = "/carillon.v1.Backend/ExplainDelivery"
+	Backend_SearchUsers_FullMethodName             = "/carillon.v1.Backend/SearchUsers"
+	Backend_SearchGroups_FullMethodName            = "/carillon.v1.Backend/SearchGroups"
+	Backend_SearchMessages_FullMethodName          = "/carillon.v1.Backend/SearchMessages"
+	Backend_BanUser_FullMethodName                 = "/carillon.v1.Backend/BanUser"
+	Backend_ReactivateUser_FullMethodName          = "/carillon.v1.Backend/ReactivateUser"
+	Backend_DeleteUser_FullMethodName              = "/carillon.v1.Backend/DeleteUser"
+	Backend_EraseUser_FullMethodName               = "/carillon.v1.Backend/EraseUser"
+	Backend_GetErasure_FullMethodName              = "/carillon.v1.Backend/GetErasure"
+	Backend_ListTenants_FullMethodName             = "/carillon.v1.Backend/ListTenants"
+	Backend_GetTenant_FullMethodName               = "/carillon.v1.Backend/GetTenant"
+	Backend_ListTenantUsers_FullMethodName         = "/carillon.v1.Backend/ListTenantUsers"
+	Backend_ListTenantConversations_FullMethodName = "/carillon.v1.Backend/ListTenantConversations"
+	Backend_UpdateTenant_FullMethodName            = "/carillon.v1.Backend/UpdateTenant"
+	Backend_EraseTenant_FullMethodName             = "/carillon.v1.Backend/EraseTenant"
+	Backend_SignOutUser_FullMethodName             = "/carillon.v1.Backend/SignOutUser"
+	Backend_RevokeTokens_FullMethodName            = "/carillon.v1.Backend/RevokeTokens"
+	Backend_ImportMessages_FullMethodName          = "/carillon.v1.Backend/ImportMessages"
+	Backend_ImportAnnotations_FullMethodName       = "/carillon.v1.Backend/ImportAnnotations"
+	Backend_ListDeadLetters_FullMethodName         = "/carillon.v1.Backend/ListDeadLetters"
+	Backend_DeleteDeadLetters_FullMethodName       = "/carillon.v1.Backend/DeleteDeadLetters"
+	Backend_RetryDeadLetters_FullMethodName        = "/carillon.v1.Backend/RetryDeadLetters"
+	Backend_TestWebhook_FullMethodName             = "/carillon.v1.Backend/TestWebhook"
+	Backend_ListRecentErrors_FullMethodName        = "/carillon.v1.Backend/ListRecentErrors"
+	Backend_CheckToken_FullMethodName              = "/carillon.v1.Backend/CheckToken"
+	Backend_SendNotification_FullMethodName        = "/carillon.v1.Backend/SendNotification"
+	Backend_TestPushTargets_FullMethodName         = "/carillon.v1.Backend/TestPushTargets"
 )
 
 // BackendClient is the client API for Backend service.
@@ -102,6 +108,25 @@ type BackendClient interface {
 	EraseUser(ctx context.Context, in *EraseUserRequest, opts ...grpc.CallOption) (*EraseUserResponse, error)
 	// Returns the progress of the latest erasure of a user (NOT_FOUND, reason ERASURE_NOT_FOUND).
 	GetErasure(ctx context.Context, in *GetErasureRequest, opts ...grpc.CallOption) (*GetErasureResponse, error)
+	// Lists the tenants that have users, settings or usage (docs/chat/tenants.md). Like the next five
+	// calls, it needs the feature `tenants` (INVALID_ARGUMENT, reason INVALID_ID) and cluster version 2
+	// (FAILED_PRECONDITION, reason UPGRADE_NOT_FINALIZED).
+	ListTenants(ctx context.Context, in *ListTenantsRequest, opts ...grpc.CallOption) (*ListTenantsResponse, error)
+	// Returns the settings and the usage of a tenant, and the progress of its erasure. Each valid name
+	// has an answer, because tenants need no creation.
+	GetTenant(ctx context.Context, in *GetTenantRequest, opts ...grpc.CallOption) (*GetTenantResponse, error)
+	// Lists the users of a tenant who have any stored data, also those without a profile.
+	ListTenantUsers(ctx context.Context, in *ListTenantUsersRequest, opts ...grpc.CallOption) (*ListTenantUsersResponse, error)
+	// Lists the conversations of a tenant, of all kinds but threads. The API key also needs the scope
+	// `chat.read`.
+	ListTenantConversations(ctx context.Context, in *ListTenantConversationsRequest, opts ...grpc.CallOption) (*ListTenantConversationsResponse, error)
+	// Changes the budgets or the retention of a tenant, or suspends it. All nodes apply the change within
+	// about 5 s. No change is possible during the tenant's erasure (FAILED_PRECONDITION, reason
+	// ERASURE_RUNNING).
+	UpdateTenant(ctx context.Context, in *UpdateTenantRequest, opts ...grpc.CallOption) (*UpdateTenantResponse, error)
+	// Suspends a tenant, and erases all its users permanently, as EraseUser does. The cluster continues
+	// after the answer, and GetTenant shows the progress.
+	EraseTenant(ctx context.Context, in *EraseTenantRequest, opts ...grpc.CallOption) (*EraseTenantResponse, error)
 	// Ends a user's streams and running calls. A device with a valid token can reconnect; RevokeTokens
 	// prevents that.
 	SignOutUser(ctx context.Context, in *SignOutUserRequest, opts ...grpc.CallOption) (*SignOutUserResponse, error)
@@ -286,6 +311,66 @@ func (c *backendClient) GetErasure(ctx context.Context, in *GetErasureRequest, o
 	return out, nil
 }
 
+func (c *backendClient) ListTenants(ctx context.Context, in *ListTenantsRequest, opts ...grpc.CallOption) (*ListTenantsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListTenantsResponse)
+	err := c.cc.Invoke(ctx, Backend_ListTenants_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backendClient) GetTenant(ctx context.Context, in *GetTenantRequest, opts ...grpc.CallOption) (*GetTenantResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetTenantResponse)
+	err := c.cc.Invoke(ctx, Backend_GetTenant_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backendClient) ListTenantUsers(ctx context.Context, in *ListTenantUsersRequest, opts ...grpc.CallOption) (*ListTenantUsersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListTenantUsersResponse)
+	err := c.cc.Invoke(ctx, Backend_ListTenantUsers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backendClient) ListTenantConversations(ctx context.Context, in *ListTenantConversationsRequest, opts ...grpc.CallOption) (*ListTenantConversationsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListTenantConversationsResponse)
+	err := c.cc.Invoke(ctx, Backend_ListTenantConversations_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backendClient) UpdateTenant(ctx context.Context, in *UpdateTenantRequest, opts ...grpc.CallOption) (*UpdateTenantResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UpdateTenantResponse)
+	err := c.cc.Invoke(ctx, Backend_UpdateTenant_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backendClient) EraseTenant(ctx context.Context, in *EraseTenantRequest, opts ...grpc.CallOption) (*EraseTenantResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EraseTenantResponse)
+	err := c.cc.Invoke(ctx, Backend_EraseTenant_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *backendClient) SignOutUser(ctx context.Context, in *SignOutUserRequest, opts ...grpc.CallOption) (*SignOutUserResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SignOutUserResponse)
@@ -455,6 +540,25 @@ type BackendServer interface {
 	EraseUser(context.Context, *EraseUserRequest) (*EraseUserResponse, error)
 	// Returns the progress of the latest erasure of a user (NOT_FOUND, reason ERASURE_NOT_FOUND).
 	GetErasure(context.Context, *GetErasureRequest) (*GetErasureResponse, error)
+	// Lists the tenants that have users, settings or usage (docs/chat/tenants.md). Like the next five
+	// calls, it needs the feature `tenants` (INVALID_ARGUMENT, reason INVALID_ID) and cluster version 2
+	// (FAILED_PRECONDITION, reason UPGRADE_NOT_FINALIZED).
+	ListTenants(context.Context, *ListTenantsRequest) (*ListTenantsResponse, error)
+	// Returns the settings and the usage of a tenant, and the progress of its erasure. Each valid name
+	// has an answer, because tenants need no creation.
+	GetTenant(context.Context, *GetTenantRequest) (*GetTenantResponse, error)
+	// Lists the users of a tenant who have any stored data, also those without a profile.
+	ListTenantUsers(context.Context, *ListTenantUsersRequest) (*ListTenantUsersResponse, error)
+	// Lists the conversations of a tenant, of all kinds but threads. The API key also needs the scope
+	// `chat.read`.
+	ListTenantConversations(context.Context, *ListTenantConversationsRequest) (*ListTenantConversationsResponse, error)
+	// Changes the budgets or the retention of a tenant, or suspends it. All nodes apply the change within
+	// about 5 s. No change is possible during the tenant's erasure (FAILED_PRECONDITION, reason
+	// ERASURE_RUNNING).
+	UpdateTenant(context.Context, *UpdateTenantRequest) (*UpdateTenantResponse, error)
+	// Suspends a tenant, and erases all its users permanently, as EraseUser does. The cluster continues
+	// after the answer, and GetTenant shows the progress.
+	EraseTenant(context.Context, *EraseTenantRequest) (*EraseTenantResponse, error)
 	// Ends a user's streams and running calls. A device with a valid token can reconnect; RevokeTokens
 	// prevents that.
 	SignOutUser(context.Context, *SignOutUserRequest) (*SignOutUserResponse, error)
@@ -547,6 +651,24 @@ func (UnimplementedBackendServer) EraseUser(context.Context, *EraseUserRequest) 
 }
 func (UnimplementedBackendServer) GetErasure(context.Context, *GetErasureRequest) (*GetErasureResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetErasure not implemented")
+}
+func (UnimplementedBackendServer) ListTenants(context.Context, *ListTenantsRequest) (*ListTenantsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTenants not implemented")
+}
+func (UnimplementedBackendServer) GetTenant(context.Context, *GetTenantRequest) (*GetTenantResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetTenant not implemented")
+}
+func (UnimplementedBackendServer) ListTenantUsers(context.Context, *ListTenantUsersRequest) (*ListTenantUsersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTenantUsers not implemented")
+}
+func (UnimplementedBackendServer) ListTenantConversations(context.Context, *ListTenantConversationsRequest) (*ListTenantConversationsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTenantConversations not implemented")
+}
+func (UnimplementedBackendServer) UpdateTenant(context.Context, *UpdateTenantRequest) (*UpdateTenantResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UpdateTenant not implemented")
+}
+func (UnimplementedBackendServer) EraseTenant(context.Context, *EraseTenantRequest) (*EraseTenantResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EraseTenant not implemented")
 }
 func (UnimplementedBackendServer) SignOutUser(context.Context, *SignOutUserRequest) (*SignOutUserResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignOutUser not implemented")
@@ -839,6 +961,114 @@ func _Backend_GetErasure_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Backend_ListTenants_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListTenantsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).ListTenants(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_ListTenants_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).ListTenants(ctx, req.(*ListTenantsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backend_GetTenant_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetTenantRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).GetTenant(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_GetTenant_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).GetTenant(ctx, req.(*GetTenantRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backend_ListTenantUsers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListTenantUsersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).ListTenantUsers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_ListTenantUsers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).ListTenantUsers(ctx, req.(*ListTenantUsersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backend_ListTenantConversations_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListTenantConversationsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).ListTenantConversations(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_ListTenantConversations_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).ListTenantConversations(ctx, req.(*ListTenantConversationsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backend_UpdateTenant_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UpdateTenantRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).UpdateTenant(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_UpdateTenant_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).UpdateTenant(ctx, req.(*UpdateTenantRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backend_EraseTenant_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EraseTenantRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).EraseTenant(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_EraseTenant_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).EraseTenant(ctx, req.(*EraseTenantRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Backend_SignOutUser_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SignOutUserRequest)
 	if err := dec(in); err != nil {
@@ -1113,6 +1343,30 @@ var Backend_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetErasure",
 			Handler:    _Backend_GetErasure_Handler,
+		},
+		{
+			MethodName: "ListTenants",
+			Handler:    _Backend_ListTenants_Handler,
+		},
+		{
+			MethodName: "GetTenant",
+			Handler:    _Backend_GetTenant_Handler,
+		},
+		{
+			MethodName: "ListTenantUsers",
+			Handler:    _Backend_ListTenantUsers_Handler,
+		},
+		{
+			MethodName: "ListTenantConversations",
+			Handler:    _Backend_ListTenantConversations_Handler,
+		},
+		{
+			MethodName: "UpdateTenant",
+			Handler:    _Backend_UpdateTenant_Handler,
+		},
+		{
+			MethodName: "EraseTenant",
+			Handler:    _Backend_EraseTenant_Handler,
 		},
 		{
 			MethodName: "SignOutUser",

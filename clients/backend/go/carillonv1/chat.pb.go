@@ -82,16 +82,18 @@ const (
 	// Other changes of groups fail (FAILED_PRECONDITION, reason NOT_A_GROUP).
 	//
 	// With the feature `threads`, all readers can react, a request to follow notifies the author, and
-	// a post adds the users whom it mentions to its thread.
+	// the users whom a post mentions get a row of its thread.
 	ConversationKind_CONVERSATION_KIND_POSTS ConversationKind = 8
 	// The replies to one message, thread:<seq>,<parent>. That message is the root, and its
 	// conversation is the parent: a group, a channel, a direct conversation or posts. A thread needs
 	// no creation. Users who can read the root can read the thread, with their roles in the parent.
 	//
 	// Its members get the replies in their inboxes, and have a row of it. They are the root's sender,
-	// repliers, mentioned users, and users who call JoinConversation; at most 500. RemoveMembers
-	// leaves it. Other users get `timeline_message` while they watch it. Its system messages are
-	// unlisted. Other changes of groups fail (FAILED_PRECONDITION, reason NOT_A_GROUP).
+	// both users of a direct conversation, repliers, mentioned users, and users who call
+	// JoinConversation; at most 500. In posts, in channels and in a full thread, a mention makes a guest
+	// instead, who gets only the replies that mention them. RemoveMembers leaves it. Other users get
+	// `timeline_message` while they watch it. Its system messages are unlisted. Other changes of groups
+	// fail (FAILED_PRECONDITION, reason NOT_A_GROUP).
 	//
 	// Needs the feature `threads` (FAILED_PRECONDITION, reason UPGRADE_NOT_FINALIZED).
 	ConversationKind_CONVERSATION_KIND_THREAD ConversationKind = 9
@@ -274,6 +276,8 @@ const (
 	GroupPermission_GROUP_PERMISSION_EVERYONE GroupPermission = 1
 	// The owner and admins.
 	GroupPermission_GROUP_PERMISSION_ADMINS GroupPermission = 2
+	// No member. Only `reply_permission` takes it, and then turns threads off.
+	GroupPermission_GROUP_PERMISSION_NOBODY GroupPermission = 3
 )
 
 // Enum value maps for GroupPermission.
@@ -282,11 +286,13 @@ var (
 		0: "GROUP_PERMISSION_UNSPECIFIED",
 		1: "GROUP_PERMISSION_EVERYONE",
 		2: "GROUP_PERMISSION_ADMINS",
+		3: "GROUP_PERMISSION_NOBODY",
 	}
 	GroupPermission_value = map[string]int32{
 		"GROUP_PERMISSION_UNSPECIFIED": 0,
 		"GROUP_PERMISSION_EVERYONE":    1,
 		"GROUP_PERMISSION_ADMINS":      2,
+		"GROUP_PERMISSION_NOBODY":      3,
 	}
 )
 
@@ -806,6 +812,12 @@ const (
 	ConversationFilter_CONVERSATION_FILTER_ALL ConversationFilter = 2
 	// Groups to which the caller has a pending invitation. No other part has them.
 	ConversationFilter_CONVERSATION_FILTER_INVITATIONS ConversationFilter = 3
+	// Threads, archived or not. This filter and the next two need the feature `threads`.
+	ConversationFilter_CONVERSATION_FILTER_THREADS ConversationFilter = 4
+	// Conversations that are not archived, without threads.
+	ConversationFilter_CONVERSATION_FILTER_WITHOUT_THREADS ConversationFilter = 5
+	// Conversations and threads with an unread mention of the caller, archived or not.
+	ConversationFilter_CONVERSATION_FILTER_MENTIONS ConversationFilter = 6
 )
 
 // Enum value maps for ConversationFilter.
@@ -815,12 +827,18 @@ var (
 		1: "CONVERSATION_FILTER_ARCHIVED",
 		2: "CONVERSATION_FILTER_ALL",
 		3: "CONVERSATION_FILTER_INVITATIONS",
+		4: "CONVERSATION_FILTER_THREADS",
+		5: "CONVERSATION_FILTER_WITHOUT_THREADS",
+		6: "CONVERSATION_FILTER_MENTIONS",
 	}
 	ConversationFilter_value = map[string]int32{
-		"CONVERSATION_FILTER_UNSPECIFIED": 0,
-		"CONVERSATION_FILTER_ARCHIVED":    1,
-		"CONVERSATION_FILTER_ALL":         2,
-		"CONVERSATION_FILTER_INVITATIONS": 3,
+		"CONVERSATION_FILTER_UNSPECIFIED":     0,
+		"CONVERSATION_FILTER_ARCHIVED":        1,
+		"CONVERSATION_FILTER_ALL":             2,
+		"CONVERSATION_FILTER_INVITATIONS":     3,
+		"CONVERSATION_FILTER_THREADS":         4,
+		"CONVERSATION_FILTER_WITHOUT_THREADS": 5,
+		"CONVERSATION_FILTER_MENTIONS":        6,
 	}
 )
 
@@ -1289,7 +1307,7 @@ func (x Deletion_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Deletion_Reason.Descriptor instead.
 func (Deletion_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{37, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{38, 0}
 }
 
 type Resync_Reason int32
@@ -1340,7 +1358,7 @@ func (x Resync_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Resync_Reason.Descriptor instead.
 func (Resync_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{82, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{83, 0}
 }
 
 type Disconnect_Reason int32
@@ -1415,7 +1433,7 @@ func (x Disconnect_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Disconnect_Reason.Descriptor instead.
 func (Disconnect_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{83, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{84, 0}
 }
 
 type PushResult_Outcome int32
@@ -1474,7 +1492,7 @@ func (x PushResult_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PushResult_Outcome.Descriptor instead.
 func (PushResult_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189, 0}
 }
 
 type Notification_Kind int32
@@ -1545,7 +1563,7 @@ func (x Notification_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Notification_Kind.Descriptor instead.
 func (Notification_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191, 0}
 }
 
 // How the audit log records a call.
@@ -1605,7 +1623,7 @@ func (x MethodPolicy_AuditClass) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MethodPolicy_AuditClass.Descriptor instead.
 func (MethodPolicy_AuditClass) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{268, 0}
 }
 
 // A role in the console. docs/operate/console.md describes the roles.
@@ -1658,7 +1676,7 @@ func (x MethodPolicy_ConsoleRole) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MethodPolicy_ConsoleRole.Descriptor instead.
 func (MethodPolicy_ConsoleRole) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267, 1}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{268, 1}
 }
 
 // The content that the console leaves in a response.
@@ -1715,7 +1733,7 @@ func (x MethodPolicy_Content) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MethodPolicy_Content.Descriptor instead.
 func (MethodPolicy_Content) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267, 2}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{268, 2}
 }
 
 // The rate limits of a user that a call counts against.
@@ -1768,7 +1786,7 @@ func (x MethodPolicy_Quota) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MethodPolicy_Quota.Descriptor instead.
 func (MethodPolicy_Quota) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267, 3}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{268, 3}
 }
 
 // The callers for whom the conversation of a call of `Chat` is not checked.
@@ -1821,7 +1839,7 @@ func (x MethodPolicy_Exempt) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MethodPolicy_Exempt.Descriptor instead.
 func (MethodPolicy_Exempt) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267, 4}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{268, 4}
 }
 
 // The rights that a caller needs.
@@ -1878,7 +1896,7 @@ func (x MethodPolicy_Rights) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MethodPolicy_Rights.Descriptor instead.
 func (MethodPolicy_Rights) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267, 5}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{268, 5}
 }
 
 // The content of a message: a text, attachments, or both. At most 65,536 bytes encoded
@@ -1895,7 +1913,8 @@ type Content struct {
 	Attachments []*Attachment `protobuf:"bytes,3,rep,name=attachments,proto3" json:"attachments,omitempty"`
 	// The message of the same conversation that this one replies to; 0: none.
 	ReplyToSeq uint64 `protobuf:"varint,4,opt,name=reply_to_seq,json=replyToSeq,proto3" json:"reply_to_seq,omitempty"`
-	// The users for whom the message counts as a mention; at most 100.
+	// The users for whom the message counts as a mention; at most 100. In posts, channels and their
+	// threads it counts only for those whom a direct message of the sender would reach.
 	MentionedUserIds []string `protobuf:"bytes,5,rep,name=mentioned_user_ids,json=mentionedUserIds,proto3" json:"mentioned_user_ids,omitempty"`
 	// The message counts as a mention for all members.
 	MentionsAll bool `protobuf:"varint,6,opt,name=mentions_all,json=mentionsAll,proto3" json:"mentions_all,omitempty"`
@@ -3410,6 +3429,7 @@ type SystemMessage struct {
 	//	*SystemMessage_SupportChanged
 	//	*SystemMessage_MembersInvited
 	//	*SystemMessage_InvitationsEnded
+	//	*SystemMessage_UsersMentioned
 	Change isSystemMessage_Change `protobuf_oneof:"change"`
 	// The group's size from the next entry on. Set when the size changes, and when users are added to
 	// a large group.
@@ -3599,6 +3619,15 @@ func (x *SystemMessage) GetInvitationsEnded() *InvitationsEnded {
 	return nil
 }
 
+func (x *SystemMessage) GetUsersMentioned() *UsersMentioned {
+	if x != nil {
+		if x, ok := x.Change.(*SystemMessage_UsersMentioned); ok {
+			return x.UsersMentioned
+		}
+	}
+	return nil
+}
+
 func (x *SystemMessage) GetSize() GroupSize {
 	if x != nil {
 		return x.Size
@@ -3690,6 +3719,11 @@ type SystemMessage_InvitationsEnded struct {
 	InvitationsEnded *InvitationsEnded `protobuf:"bytes,19,opt,name=invitations_ended,json=invitationsEnded,proto3,oneof"`
 }
 
+type SystemMessage_UsersMentioned struct {
+	// In the thread of a post: that post mentions users. Only they get this entry.
+	UsersMentioned *UsersMentioned `protobuf:"bytes,20,opt,name=users_mentioned,json=usersMentioned,proto3,oneof"`
+}
+
 func (*SystemMessage_Created) isSystemMessage_Change() {}
 
 func (*SystemMessage_MembersAdded) isSystemMessage_Change() {}
@@ -3721,6 +3755,8 @@ func (*SystemMessage_SupportChanged) isSystemMessage_Change() {}
 func (*SystemMessage_MembersInvited) isSystemMessage_Change() {}
 
 func (*SystemMessage_InvitationsEnded) isSystemMessage_Change() {}
+
+func (*SystemMessage_UsersMentioned) isSystemMessage_Change() {}
 
 type ConversationCreated struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3839,6 +3875,52 @@ func (x *MembersAdded) GetMemberIds() []string {
 	return nil
 }
 
+// A post mentions the users who get this entry of its thread. It makes them no members.
+type UsersMentioned struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The author of the post.
+	ActorId       string `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsersMentioned) Reset() {
+	*x = UsersMentioned{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsersMentioned) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsersMentioned) ProtoMessage() {}
+
+func (x *UsersMentioned) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsersMentioned.ProtoReflect.Descriptor instead.
+func (*UsersMentioned) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *UsersMentioned) GetActorId() string {
+	if x != nil {
+		return x.ActorId
+	}
+	return ""
+}
+
 type MembersRemoved struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The user who removed them. A user who left is also in `member_ids`.
@@ -3853,7 +3935,7 @@ type MembersRemoved struct {
 
 func (x *MembersRemoved) Reset() {
 	*x = MembersRemoved{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[21]
+	mi := &file_carillon_v1_chat_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3865,7 +3947,7 @@ func (x *MembersRemoved) String() string {
 func (*MembersRemoved) ProtoMessage() {}
 
 func (x *MembersRemoved) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[21]
+	mi := &file_carillon_v1_chat_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3878,7 +3960,7 @@ func (x *MembersRemoved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRemoved.ProtoReflect.Descriptor instead.
 func (*MembersRemoved) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MembersRemoved) GetActorId() string {
@@ -3914,7 +3996,7 @@ type ConversationUpdated struct {
 
 func (x *ConversationUpdated) Reset() {
 	*x = ConversationUpdated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[22]
+	mi := &file_carillon_v1_chat_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3926,7 +4008,7 @@ func (x *ConversationUpdated) String() string {
 func (*ConversationUpdated) ProtoMessage() {}
 
 func (x *ConversationUpdated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[22]
+	mi := &file_carillon_v1_chat_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3939,7 +4021,7 @@ func (x *ConversationUpdated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationUpdated.ProtoReflect.Descriptor instead.
 func (*ConversationUpdated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{22}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ConversationUpdated) GetActorId() string {
@@ -3970,7 +4052,7 @@ type MemberRoleChanged struct {
 
 func (x *MemberRoleChanged) Reset() {
 	*x = MemberRoleChanged{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[23]
+	mi := &file_carillon_v1_chat_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3982,7 +4064,7 @@ func (x *MemberRoleChanged) String() string {
 func (*MemberRoleChanged) ProtoMessage() {}
 
 func (x *MemberRoleChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[23]
+	mi := &file_carillon_v1_chat_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3995,7 +4077,7 @@ func (x *MemberRoleChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRoleChanged.ProtoReflect.Descriptor instead.
 func (*MemberRoleChanged) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{23}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MemberRoleChanged) GetActorId() string {
@@ -4033,7 +4115,7 @@ type MemberMuted struct {
 
 func (x *MemberMuted) Reset() {
 	*x = MemberMuted{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[24]
+	mi := &file_carillon_v1_chat_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4045,7 +4127,7 @@ func (x *MemberMuted) String() string {
 func (*MemberMuted) ProtoMessage() {}
 
 func (x *MemberMuted) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[24]
+	mi := &file_carillon_v1_chat_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4058,7 +4140,7 @@ func (x *MemberMuted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberMuted.ProtoReflect.Descriptor instead.
 func (*MemberMuted) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{24}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *MemberMuted) GetActorId() string {
@@ -4092,7 +4174,7 @@ type ConversationDeleted struct {
 
 func (x *ConversationDeleted) Reset() {
 	*x = ConversationDeleted{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[25]
+	mi := &file_carillon_v1_chat_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4104,7 +4186,7 @@ func (x *ConversationDeleted) String() string {
 func (*ConversationDeleted) ProtoMessage() {}
 
 func (x *ConversationDeleted) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[25]
+	mi := &file_carillon_v1_chat_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4117,7 +4199,7 @@ func (x *ConversationDeleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationDeleted.ProtoReflect.Descriptor instead.
 func (*ConversationDeleted) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{25}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ConversationDeleted) GetActorId() string {
@@ -4142,7 +4224,7 @@ type MessageDeleted struct {
 
 func (x *MessageDeleted) Reset() {
 	*x = MessageDeleted{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[26]
+	mi := &file_carillon_v1_chat_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4154,7 +4236,7 @@ func (x *MessageDeleted) String() string {
 func (*MessageDeleted) ProtoMessage() {}
 
 func (x *MessageDeleted) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[26]
+	mi := &file_carillon_v1_chat_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4167,7 +4249,7 @@ func (x *MessageDeleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageDeleted.ProtoReflect.Descriptor instead.
 func (*MessageDeleted) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{26}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MessageDeleted) GetActorId() string {
@@ -4207,7 +4289,7 @@ type MessageEdited struct {
 
 func (x *MessageEdited) Reset() {
 	*x = MessageEdited{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[27]
+	mi := &file_carillon_v1_chat_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4219,7 +4301,7 @@ func (x *MessageEdited) String() string {
 func (*MessageEdited) ProtoMessage() {}
 
 func (x *MessageEdited) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[27]
+	mi := &file_carillon_v1_chat_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4232,7 +4314,7 @@ func (x *MessageEdited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageEdited.ProtoReflect.Descriptor instead.
 func (*MessageEdited) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{27}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *MessageEdited) GetActorId() string {
@@ -4268,7 +4350,7 @@ type ContactRequested struct {
 
 func (x *ContactRequested) Reset() {
 	*x = ContactRequested{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[28]
+	mi := &file_carillon_v1_chat_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4280,7 +4362,7 @@ func (x *ContactRequested) String() string {
 func (*ContactRequested) ProtoMessage() {}
 
 func (x *ContactRequested) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[28]
+	mi := &file_carillon_v1_chat_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4293,7 +4375,7 @@ func (x *ContactRequested) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContactRequested.ProtoReflect.Descriptor instead.
 func (*ContactRequested) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{28}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ContactRequested) GetActorId() string {
@@ -4320,7 +4402,7 @@ type ContactAccepted struct {
 
 func (x *ContactAccepted) Reset() {
 	*x = ContactAccepted{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[29]
+	mi := &file_carillon_v1_chat_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4332,7 +4414,7 @@ func (x *ContactAccepted) String() string {
 func (*ContactAccepted) ProtoMessage() {}
 
 func (x *ContactAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[29]
+	mi := &file_carillon_v1_chat_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4345,7 +4427,7 @@ func (x *ContactAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContactAccepted.ProtoReflect.Descriptor instead.
 func (*ContactAccepted) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{29}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ContactAccepted) GetActorId() string {
@@ -4367,7 +4449,7 @@ type JoinRequested struct {
 
 func (x *JoinRequested) Reset() {
 	*x = JoinRequested{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[30]
+	mi := &file_carillon_v1_chat_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4379,7 +4461,7 @@ func (x *JoinRequested) String() string {
 func (*JoinRequested) ProtoMessage() {}
 
 func (x *JoinRequested) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[30]
+	mi := &file_carillon_v1_chat_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4392,7 +4474,7 @@ func (x *JoinRequested) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequested.ProtoReflect.Descriptor instead.
 func (*JoinRequested) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{30}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JoinRequested) GetActorId() string {
@@ -4421,7 +4503,7 @@ type MembersInvited struct {
 
 func (x *MembersInvited) Reset() {
 	*x = MembersInvited{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[31]
+	mi := &file_carillon_v1_chat_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4433,7 +4515,7 @@ func (x *MembersInvited) String() string {
 func (*MembersInvited) ProtoMessage() {}
 
 func (x *MembersInvited) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[31]
+	mi := &file_carillon_v1_chat_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4446,7 +4528,7 @@ func (x *MembersInvited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersInvited.ProtoReflect.Descriptor instead.
 func (*MembersInvited) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{31}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *MembersInvited) GetActorId() string {
@@ -4465,7 +4547,7 @@ func (x *MembersInvited) GetUserIds() []string {
 
 type InvitationsEnded struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The user who declined, or the member who ended the invitations.
+	// The user who declined, or the member who ended the invitations; empty if they have expired.
 	ActorId string `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// The users who are no longer invited. In their own inbox, each of them sees only their own id.
 	UserIds       []string `protobuf:"bytes,2,rep,name=user_ids,json=userIds,proto3" json:"user_ids,omitempty"`
@@ -4475,7 +4557,7 @@ type InvitationsEnded struct {
 
 func (x *InvitationsEnded) Reset() {
 	*x = InvitationsEnded{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[32]
+	mi := &file_carillon_v1_chat_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4487,7 +4569,7 @@ func (x *InvitationsEnded) String() string {
 func (*InvitationsEnded) ProtoMessage() {}
 
 func (x *InvitationsEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[32]
+	mi := &file_carillon_v1_chat_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4500,7 +4582,7 @@ func (x *InvitationsEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvitationsEnded.ProtoReflect.Descriptor instead.
 func (*InvitationsEnded) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{32}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *InvitationsEnded) GetActorId() string {
@@ -4532,7 +4614,7 @@ type SupportChanged struct {
 
 func (x *SupportChanged) Reset() {
 	*x = SupportChanged{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[33]
+	mi := &file_carillon_v1_chat_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4544,7 +4626,7 @@ func (x *SupportChanged) String() string {
 func (*SupportChanged) ProtoMessage() {}
 
 func (x *SupportChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[33]
+	mi := &file_carillon_v1_chat_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4557,7 +4639,7 @@ func (x *SupportChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportChanged.ProtoReflect.Descriptor instead.
 func (*SupportChanged) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{33}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SupportChanged) GetActorId() string {
@@ -4591,7 +4673,7 @@ type MessagesTrimmed struct {
 
 func (x *MessagesTrimmed) Reset() {
 	*x = MessagesTrimmed{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[34]
+	mi := &file_carillon_v1_chat_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4603,7 +4685,7 @@ func (x *MessagesTrimmed) String() string {
 func (*MessagesTrimmed) ProtoMessage() {}
 
 func (x *MessagesTrimmed) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[34]
+	mi := &file_carillon_v1_chat_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4616,7 +4698,7 @@ func (x *MessagesTrimmed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessagesTrimmed.ProtoReflect.Descriptor instead.
 func (*MessagesTrimmed) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{34}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *MessagesTrimmed) GetThroughSeq() uint64 {
@@ -4671,8 +4753,9 @@ type ConversationUpdate struct {
 	// messages about members reach them without the ids of other users.
 	ListMembersPermission GroupPermission `protobuf:"varint,14,opt,name=list_members_permission,json=listMembersPermission,proto3,enum=carillon.v1.GroupPermission" json:"list_members_permission,omitempty"`
 	// Who may reply in threads. Until you set it, it follows `send_permission`. With
-	// GROUP_PERMISSION_EVERYONE, the members of a channel and the readers of posts can comment. Needs
-	// the feature `threads`.
+	// GROUP_PERMISSION_EVERYONE, the members of a channel and the readers of posts can comment. With
+	// GROUP_PERMISSION_NOBODY, no user can reply, and the earlier replies stay. Each user of a direct
+	// conversation can set these two values, and no other field. Needs the feature `threads`.
 	ReplyPermission GroupPermission `protobuf:"varint,15,opt,name=reply_permission,json=replyPermission,proto3,enum=carillon.v1.GroupPermission" json:"reply_permission,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -4680,7 +4763,7 @@ type ConversationUpdate struct {
 
 func (x *ConversationUpdate) Reset() {
 	*x = ConversationUpdate{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[35]
+	mi := &file_carillon_v1_chat_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4692,7 +4775,7 @@ func (x *ConversationUpdate) String() string {
 func (*ConversationUpdate) ProtoMessage() {}
 
 func (x *ConversationUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[35]
+	mi := &file_carillon_v1_chat_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4705,7 +4788,7 @@ func (x *ConversationUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationUpdate.ProtoReflect.Descriptor instead.
 func (*ConversationUpdate) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{35}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ConversationUpdate) GetName() string {
@@ -4855,7 +4938,7 @@ type Message struct {
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[36]
+	mi := &file_carillon_v1_chat_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4867,7 +4950,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[36]
+	mi := &file_carillon_v1_chat_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4880,7 +4963,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{36}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Message) GetConversationId() string {
@@ -5028,7 +5111,7 @@ type Deletion struct {
 
 func (x *Deletion) Reset() {
 	*x = Deletion{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[37]
+	mi := &file_carillon_v1_chat_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5040,7 +5123,7 @@ func (x *Deletion) String() string {
 func (*Deletion) ProtoMessage() {}
 
 func (x *Deletion) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[37]
+	mi := &file_carillon_v1_chat_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5053,7 +5136,7 @@ func (x *Deletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
 func (*Deletion) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{37}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Deletion) GetReason() Deletion_Reason {
@@ -5095,7 +5178,7 @@ type Annotations struct {
 
 func (x *Annotations) Reset() {
 	*x = Annotations{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[38]
+	mi := &file_carillon_v1_chat_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5107,7 +5190,7 @@ func (x *Annotations) String() string {
 func (*Annotations) ProtoMessage() {}
 
 func (x *Annotations) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[38]
+	mi := &file_carillon_v1_chat_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5120,7 +5203,7 @@ func (x *Annotations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotations.ProtoReflect.Descriptor instead.
 func (*Annotations) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{38}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Annotations) GetRevision() uint64 {
@@ -5166,7 +5249,7 @@ type ThreadSummary struct {
 
 func (x *ThreadSummary) Reset() {
 	*x = ThreadSummary{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[39]
+	mi := &file_carillon_v1_chat_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5178,7 +5261,7 @@ func (x *ThreadSummary) String() string {
 func (*ThreadSummary) ProtoMessage() {}
 
 func (x *ThreadSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[39]
+	mi := &file_carillon_v1_chat_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5191,7 +5274,7 @@ func (x *ThreadSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ThreadSummary.ProtoReflect.Descriptor instead.
 func (*ThreadSummary) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{39}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ThreadSummary) GetReplyCount() uint32 {
@@ -5231,7 +5314,7 @@ type Reaction struct {
 
 func (x *Reaction) Reset() {
 	*x = Reaction{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[40]
+	mi := &file_carillon_v1_chat_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5243,7 +5326,7 @@ func (x *Reaction) String() string {
 func (*Reaction) ProtoMessage() {}
 
 func (x *Reaction) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[40]
+	mi := &file_carillon_v1_chat_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5256,7 +5339,7 @@ func (x *Reaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reaction.ProtoReflect.Descriptor instead.
 func (*Reaction) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{40}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Reaction) GetReaction() string {
@@ -5304,7 +5387,7 @@ type InboxEntry struct {
 
 func (x *InboxEntry) Reset() {
 	*x = InboxEntry{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[41]
+	mi := &file_carillon_v1_chat_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5316,7 +5399,7 @@ func (x *InboxEntry) String() string {
 func (*InboxEntry) ProtoMessage() {}
 
 func (x *InboxEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[41]
+	mi := &file_carillon_v1_chat_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5329,7 +5412,7 @@ func (x *InboxEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxEntry.ProtoReflect.Descriptor instead.
 func (*InboxEntry) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{41}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *InboxEntry) GetInboxSeq() uint64 {
@@ -5396,7 +5479,7 @@ type Contact struct {
 
 func (x *Contact) Reset() {
 	*x = Contact{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[42]
+	mi := &file_carillon_v1_chat_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5408,7 +5491,7 @@ func (x *Contact) String() string {
 func (*Contact) ProtoMessage() {}
 
 func (x *Contact) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[42]
+	mi := &file_carillon_v1_chat_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5421,7 +5504,7 @@ func (x *Contact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contact.ProtoReflect.Descriptor instead.
 func (*Contact) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{42}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Contact) GetUserId() string {
@@ -5475,9 +5558,10 @@ type ConversationState struct {
 	ReadSeq uint64 `protobuf:"varint,2,opt,name=read_seq,json=readSeq,proto3" json:"read_seq,omitempty"`
 	// The exact number of messages of other users after the read position.
 	Unread uint32 `protobuf:"varint,3,opt,name=unread,proto3" json:"unread,omitempty"`
-	// The number of those that mention the user.
+	// The number of those that mention the user. In the thread of a post, a mention in that post
+	// counts, too, until the user reads the thread.
 	Mentions uint32 `protobuf:"varint,4,opt,name=mentions,proto3" json:"mentions,omitempty"`
-	// The first unread message that mentions the user; 0: none.
+	// The first unread message that mentions the user; 0: none, or only the root of the thread.
 	NextMentionSeq uint64 `protobuf:"varint,5,opt,name=next_mention_seq,json=nextMentionSeq,proto3" json:"next_mention_seq,omitempty"`
 	// The user marked it as unread. It shows as unread until the user reads it.
 	MarkedUnread bool `protobuf:"varint,6,opt,name=marked_unread,json=markedUnread,proto3" json:"marked_unread,omitempty"`
@@ -5500,14 +5584,16 @@ type ConversationState struct {
 	// responses, but not in pushed entries.
 	LastSeq uint64 `protobuf:"varint,14,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"`
 	// The user has a pending invitation to this group. `hidden` is then set, too.
-	Invited       bool `protobuf:"varint,15,opt,name=invited,proto3" json:"invited,omitempty"`
+	Invited bool `protobuf:"varint,15,opt,name=invited,proto3" json:"invited,omitempty"`
+	// The sum of `unread` in the user's rows of its threads. Only ListConversations sets it.
+	UnreadReplies uint32 `protobuf:"varint,16,opt,name=unread_replies,json=unreadReplies,proto3" json:"unread_replies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConversationState) Reset() {
 	*x = ConversationState{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[43]
+	mi := &file_carillon_v1_chat_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5519,7 +5605,7 @@ func (x *ConversationState) String() string {
 func (*ConversationState) ProtoMessage() {}
 
 func (x *ConversationState) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[43]
+	mi := &file_carillon_v1_chat_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5532,7 +5618,7 @@ func (x *ConversationState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationState.ProtoReflect.Descriptor instead.
 func (*ConversationState) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{43}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ConversationState) GetConversationId() string {
@@ -5640,6 +5726,13 @@ func (x *ConversationState) GetInvited() bool {
 	return false
 }
 
+func (x *ConversationState) GetUnreadReplies() uint32 {
+	if x != nil {
+		return x.UnreadReplies
+	}
+	return 0
+}
+
 // A user's choice of notifications.
 type NotificationSetting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5653,7 +5746,7 @@ type NotificationSetting struct {
 
 func (x *NotificationSetting) Reset() {
 	*x = NotificationSetting{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[44]
+	mi := &file_carillon_v1_chat_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5665,7 +5758,7 @@ func (x *NotificationSetting) String() string {
 func (*NotificationSetting) ProtoMessage() {}
 
 func (x *NotificationSetting) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[44]
+	mi := &file_carillon_v1_chat_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5678,7 +5771,7 @@ func (x *NotificationSetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotificationSetting.ProtoReflect.Descriptor instead.
 func (*NotificationSetting) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{44}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *NotificationSetting) GetLevel() NotificationLevel {
@@ -5701,7 +5794,8 @@ type Draft struct {
 	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
 	// The message that it replies to; 0: none.
 	ReplyToSeq uint64 `protobuf:"varint,2,opt,name=reply_to_seq,json=replyToSeq,proto3" json:"reply_to_seq,omitempty"`
-	// When it was stored, milliseconds since the Unix epoch. Ignored in requests.
+	// When it was stored, milliseconds since the Unix epoch. With the feature `draft_versions` it grows
+	// with each change. Ignored in requests.
 	UpdatedAtMs   int64 `protobuf:"varint,3,opt,name=updated_at_ms,json=updatedAtMs,proto3" json:"updated_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5709,7 +5803,7 @@ type Draft struct {
 
 func (x *Draft) Reset() {
 	*x = Draft{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[45]
+	mi := &file_carillon_v1_chat_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5721,7 +5815,7 @@ func (x *Draft) String() string {
 func (*Draft) ProtoMessage() {}
 
 func (x *Draft) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[45]
+	mi := &file_carillon_v1_chat_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5734,7 +5828,7 @@ func (x *Draft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Draft.ProtoReflect.Descriptor instead.
 func (*Draft) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{45}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Draft) GetText() string {
@@ -5826,7 +5920,7 @@ type Conversation struct {
 
 func (x *Conversation) Reset() {
 	*x = Conversation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[46]
+	mi := &file_carillon_v1_chat_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5838,7 +5932,7 @@ func (x *Conversation) String() string {
 func (*Conversation) ProtoMessage() {}
 
 func (x *Conversation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[46]
+	mi := &file_carillon_v1_chat_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5851,7 +5945,7 @@ func (x *Conversation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Conversation.ProtoReflect.Descriptor instead.
 func (*Conversation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{46}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Conversation) GetConversationId() string {
@@ -6076,7 +6170,7 @@ type SupportStatus struct {
 
 func (x *SupportStatus) Reset() {
 	*x = SupportStatus{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[47]
+	mi := &file_carillon_v1_chat_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6088,7 +6182,7 @@ func (x *SupportStatus) String() string {
 func (*SupportStatus) ProtoMessage() {}
 
 func (x *SupportStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[47]
+	mi := &file_carillon_v1_chat_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6101,7 +6195,7 @@ func (x *SupportStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportStatus.ProtoReflect.Descriptor instead.
 func (*SupportStatus) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{47}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SupportStatus) GetState() SupportState {
@@ -6157,7 +6251,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[48]
+	mi := &file_carillon_v1_chat_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6169,7 +6263,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[48]
+	mi := &file_carillon_v1_chat_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6182,7 +6276,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{48}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Member) GetUserId() string {
@@ -6226,7 +6320,7 @@ type WebhookBatch struct {
 
 func (x *WebhookBatch) Reset() {
 	*x = WebhookBatch{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[49]
+	mi := &file_carillon_v1_chat_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6238,7 +6332,7 @@ func (x *WebhookBatch) String() string {
 func (*WebhookBatch) ProtoMessage() {}
 
 func (x *WebhookBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[49]
+	mi := &file_carillon_v1_chat_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6251,7 +6345,7 @@ func (x *WebhookBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookBatch.ProtoReflect.Descriptor instead.
 func (*WebhookBatch) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{49}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *WebhookBatch) GetEvents() []*WebhookEvent {
@@ -6285,7 +6379,7 @@ type WebhookEvent struct {
 
 func (x *WebhookEvent) Reset() {
 	*x = WebhookEvent{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[50]
+	mi := &file_carillon_v1_chat_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6297,7 +6391,7 @@ func (x *WebhookEvent) String() string {
 func (*WebhookEvent) ProtoMessage() {}
 
 func (x *WebhookEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[50]
+	mi := &file_carillon_v1_chat_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6310,7 +6404,7 @@ func (x *WebhookEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookEvent.ProtoReflect.Descriptor instead.
 func (*WebhookEvent) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{50}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *WebhookEvent) GetId() string {
@@ -6476,7 +6570,7 @@ type WebhookTest struct {
 
 func (x *WebhookTest) Reset() {
 	*x = WebhookTest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[51]
+	mi := &file_carillon_v1_chat_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6488,7 +6582,7 @@ func (x *WebhookTest) String() string {
 func (*WebhookTest) ProtoMessage() {}
 
 func (x *WebhookTest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[51]
+	mi := &file_carillon_v1_chat_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6501,7 +6595,7 @@ func (x *WebhookTest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookTest.ProtoReflect.Descriptor instead.
 func (*WebhookTest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{51}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{52}
 }
 
 // A reaction or a pin that a user added or deleted.
@@ -6527,7 +6621,7 @@ type AnnotationChange struct {
 
 func (x *AnnotationChange) Reset() {
 	*x = AnnotationChange{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[52]
+	mi := &file_carillon_v1_chat_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6539,7 +6633,7 @@ func (x *AnnotationChange) String() string {
 func (*AnnotationChange) ProtoMessage() {}
 
 func (x *AnnotationChange) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[52]
+	mi := &file_carillon_v1_chat_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6552,7 +6646,7 @@ func (x *AnnotationChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnotationChange.ProtoReflect.Descriptor instead.
 func (*AnnotationChange) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{52}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AnnotationChange) GetUserId() string {
@@ -6658,7 +6752,7 @@ type ReadPosition struct {
 
 func (x *ReadPosition) Reset() {
 	*x = ReadPosition{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[53]
+	mi := &file_carillon_v1_chat_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6670,7 +6764,7 @@ func (x *ReadPosition) String() string {
 func (*ReadPosition) ProtoMessage() {}
 
 func (x *ReadPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[53]
+	mi := &file_carillon_v1_chat_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6683,7 +6777,7 @@ func (x *ReadPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPosition.ProtoReflect.Descriptor instead.
 func (*ReadPosition) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{53}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReadPosition) GetUserId() string {
@@ -6734,7 +6828,7 @@ type DevicePresence struct {
 
 func (x *DevicePresence) Reset() {
 	*x = DevicePresence{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[54]
+	mi := &file_carillon_v1_chat_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6746,7 +6840,7 @@ func (x *DevicePresence) String() string {
 func (*DevicePresence) ProtoMessage() {}
 
 func (x *DevicePresence) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[54]
+	mi := &file_carillon_v1_chat_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6759,7 +6853,7 @@ func (x *DevicePresence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DevicePresence.ProtoReflect.Descriptor instead.
 func (*DevicePresence) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{54}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DevicePresence) GetUserId() string {
@@ -6827,7 +6921,7 @@ type MissedMessage struct {
 
 func (x *MissedMessage) Reset() {
 	*x = MissedMessage{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[55]
+	mi := &file_carillon_v1_chat_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6839,7 +6933,7 @@ func (x *MissedMessage) String() string {
 func (*MissedMessage) ProtoMessage() {}
 
 func (x *MissedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[55]
+	mi := &file_carillon_v1_chat_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6852,7 +6946,7 @@ func (x *MissedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedMessage.ProtoReflect.Descriptor instead.
 func (*MissedMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{55}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *MissedMessage) GetUserId() string {
@@ -6922,7 +7016,7 @@ type ReviewRequest struct {
 
 func (x *ReviewRequest) Reset() {
 	*x = ReviewRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[56]
+	mi := &file_carillon_v1_chat_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6934,7 +7028,7 @@ func (x *ReviewRequest) String() string {
 func (*ReviewRequest) ProtoMessage() {}
 
 func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[56]
+	mi := &file_carillon_v1_chat_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6947,7 +7041,7 @@ func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRequest.ProtoReflect.Descriptor instead.
 func (*ReviewRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{56}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ReviewRequest) GetConversationId() string {
@@ -7013,7 +7107,7 @@ type ReviewText struct {
 
 func (x *ReviewText) Reset() {
 	*x = ReviewText{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[57]
+	mi := &file_carillon_v1_chat_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7025,7 +7119,7 @@ func (x *ReviewText) String() string {
 func (*ReviewText) ProtoMessage() {}
 
 func (x *ReviewText) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[57]
+	mi := &file_carillon_v1_chat_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7038,7 +7132,7 @@ func (x *ReviewText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewText.ProtoReflect.Descriptor instead.
 func (*ReviewText) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{57}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReviewText) GetField() string {
@@ -7070,7 +7164,7 @@ type ReviewResponse struct {
 
 func (x *ReviewResponse) Reset() {
 	*x = ReviewResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[58]
+	mi := &file_carillon_v1_chat_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7082,7 +7176,7 @@ func (x *ReviewResponse) String() string {
 func (*ReviewResponse) ProtoMessage() {}
 
 func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[58]
+	mi := &file_carillon_v1_chat_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7095,7 +7189,7 @@ func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewResponse.ProtoReflect.Descriptor instead.
 func (*ReviewResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{58}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ReviewResponse) GetRejectionReason() string {
@@ -7139,7 +7233,7 @@ type ClientFrame struct {
 
 func (x *ClientFrame) Reset() {
 	*x = ClientFrame{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[59]
+	mi := &file_carillon_v1_chat_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7151,7 +7245,7 @@ func (x *ClientFrame) String() string {
 func (*ClientFrame) ProtoMessage() {}
 
 func (x *ClientFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[59]
+	mi := &file_carillon_v1_chat_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7164,7 +7258,7 @@ func (x *ClientFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientFrame.ProtoReflect.Descriptor instead.
 func (*ClientFrame) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{59}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ClientFrame) GetRequestId() uint64 {
@@ -7362,7 +7456,7 @@ type Watch struct {
 
 func (x *Watch) Reset() {
 	*x = Watch{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[60]
+	mi := &file_carillon_v1_chat_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7374,7 +7468,7 @@ func (x *Watch) String() string {
 func (*Watch) ProtoMessage() {}
 
 func (x *Watch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[60]
+	mi := &file_carillon_v1_chat_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7387,7 +7481,7 @@ func (x *Watch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Watch.ProtoReflect.Descriptor instead.
 func (*Watch) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{60}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Watch) GetConversationIds() []string {
@@ -7461,7 +7555,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[61]
+	mi := &file_carillon_v1_chat_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7473,7 +7567,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[61]
+	mi := &file_carillon_v1_chat_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7486,7 +7580,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{61}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Hello) GetUserId() string {
@@ -7568,7 +7662,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[62]
+	mi := &file_carillon_v1_chat_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7580,7 +7674,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[62]
+	mi := &file_carillon_v1_chat_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7593,7 +7687,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{62}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Expiry) GetAfterSeconds() uint32 {
@@ -7621,7 +7715,7 @@ type CursorAck struct {
 
 func (x *CursorAck) Reset() {
 	*x = CursorAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[63]
+	mi := &file_carillon_v1_chat_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7633,7 +7727,7 @@ func (x *CursorAck) String() string {
 func (*CursorAck) ProtoMessage() {}
 
 func (x *CursorAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[63]
+	mi := &file_carillon_v1_chat_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7646,7 +7740,7 @@ func (x *CursorAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorAck.ProtoReflect.Descriptor instead.
 func (*CursorAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{63}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CursorAck) GetInboxSeq() uint64 {
@@ -7672,7 +7766,7 @@ type MarkReadAck struct {
 
 func (x *MarkReadAck) Reset() {
 	*x = MarkReadAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[64]
+	mi := &file_carillon_v1_chat_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7684,7 +7778,7 @@ func (x *MarkReadAck) String() string {
 func (*MarkReadAck) ProtoMessage() {}
 
 func (x *MarkReadAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[64]
+	mi := &file_carillon_v1_chat_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7697,7 +7791,7 @@ func (x *MarkReadAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadAck.ProtoReflect.Descriptor instead.
 func (*MarkReadAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{64}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *MarkReadAck) GetRequestId() uint64 {
@@ -7731,7 +7825,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[65]
+	mi := &file_carillon_v1_chat_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7743,7 +7837,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[65]
+	mi := &file_carillon_v1_chat_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7756,7 +7850,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{65}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Heartbeat) GetNonce() uint64 {
@@ -7796,7 +7890,7 @@ type ServerFrame struct {
 
 func (x *ServerFrame) Reset() {
 	*x = ServerFrame{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[66]
+	mi := &file_carillon_v1_chat_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7808,7 +7902,7 @@ func (x *ServerFrame) String() string {
 func (*ServerFrame) ProtoMessage() {}
 
 func (x *ServerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[66]
+	mi := &file_carillon_v1_chat_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7821,7 +7915,7 @@ func (x *ServerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerFrame.ProtoReflect.Descriptor instead.
 func (*ServerFrame) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{66}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ServerFrame) GetFrame() isServerFrame_Frame {
@@ -8142,7 +8236,7 @@ type FeedChanged struct {
 
 func (x *FeedChanged) Reset() {
 	*x = FeedChanged{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[67]
+	mi := &file_carillon_v1_chat_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8154,7 +8248,7 @@ func (x *FeedChanged) String() string {
 func (*FeedChanged) ProtoMessage() {}
 
 func (x *FeedChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[67]
+	mi := &file_carillon_v1_chat_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8167,7 +8261,7 @@ func (x *FeedChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedChanged.ProtoReflect.Descriptor instead.
 func (*FeedChanged) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{67}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{68}
 }
 
 // Tells a stream that watches a team to call ListSupportConversations again. The first frame comes
@@ -8186,7 +8280,7 @@ type SupportQueueChanged struct {
 
 func (x *SupportQueueChanged) Reset() {
 	*x = SupportQueueChanged{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[68]
+	mi := &file_carillon_v1_chat_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8198,7 +8292,7 @@ func (x *SupportQueueChanged) String() string {
 func (*SupportQueueChanged) ProtoMessage() {}
 
 func (x *SupportQueueChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[68]
+	mi := &file_carillon_v1_chat_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8211,7 +8305,7 @@ func (x *SupportQueueChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportQueueChanged.ProtoReflect.Descriptor instead.
 func (*SupportQueueChanged) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{68}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SupportQueueChanged) GetTeamId() string {
@@ -8236,7 +8330,7 @@ type WatchAck struct {
 
 func (x *WatchAck) Reset() {
 	*x = WatchAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[69]
+	mi := &file_carillon_v1_chat_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8248,7 +8342,7 @@ func (x *WatchAck) String() string {
 func (*WatchAck) ProtoMessage() {}
 
 func (x *WatchAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[69]
+	mi := &file_carillon_v1_chat_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8261,7 +8355,7 @@ func (x *WatchAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchAck.ProtoReflect.Descriptor instead.
 func (*WatchAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{69}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *WatchAck) GetRequestId() uint64 {
@@ -8305,7 +8399,7 @@ type MessagesUpdated struct {
 
 func (x *MessagesUpdated) Reset() {
 	*x = MessagesUpdated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[70]
+	mi := &file_carillon_v1_chat_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8317,7 +8411,7 @@ func (x *MessagesUpdated) String() string {
 func (*MessagesUpdated) ProtoMessage() {}
 
 func (x *MessagesUpdated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[70]
+	mi := &file_carillon_v1_chat_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8330,7 +8424,7 @@ func (x *MessagesUpdated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessagesUpdated.ProtoReflect.Descriptor instead.
 func (*MessagesUpdated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{70}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *MessagesUpdated) GetConversationId() string {
@@ -8374,7 +8468,7 @@ type RoomMessagesSkipped struct {
 
 func (x *RoomMessagesSkipped) Reset() {
 	*x = RoomMessagesSkipped{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[71]
+	mi := &file_carillon_v1_chat_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8386,7 +8480,7 @@ func (x *RoomMessagesSkipped) String() string {
 func (*RoomMessagesSkipped) ProtoMessage() {}
 
 func (x *RoomMessagesSkipped) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[71]
+	mi := &file_carillon_v1_chat_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8399,7 +8493,7 @@ func (x *RoomMessagesSkipped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoomMessagesSkipped.ProtoReflect.Descriptor instead.
 func (*RoomMessagesSkipped) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{71}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RoomMessagesSkipped) GetConversationId() string {
@@ -8431,7 +8525,7 @@ type TimelineHead struct {
 
 func (x *TimelineHead) Reset() {
 	*x = TimelineHead{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[72]
+	mi := &file_carillon_v1_chat_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8443,7 +8537,7 @@ func (x *TimelineHead) String() string {
 func (*TimelineHead) ProtoMessage() {}
 
 func (x *TimelineHead) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[72]
+	mi := &file_carillon_v1_chat_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8456,7 +8550,7 @@ func (x *TimelineHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimelineHead.ProtoReflect.Descriptor instead.
 func (*TimelineHead) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{72}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *TimelineHead) GetConversationId() string {
@@ -8496,7 +8590,7 @@ type EphemeralEvent struct {
 
 func (x *EphemeralEvent) Reset() {
 	*x = EphemeralEvent{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[73]
+	mi := &file_carillon_v1_chat_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8508,7 +8602,7 @@ func (x *EphemeralEvent) String() string {
 func (*EphemeralEvent) ProtoMessage() {}
 
 func (x *EphemeralEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[73]
+	mi := &file_carillon_v1_chat_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8521,7 +8615,7 @@ func (x *EphemeralEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EphemeralEvent.ProtoReflect.Descriptor instead.
 func (*EphemeralEvent) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{73}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *EphemeralEvent) GetConversationId() string {
@@ -8658,7 +8752,7 @@ type Typing struct {
 
 func (x *Typing) Reset() {
 	*x = Typing{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[74]
+	mi := &file_carillon_v1_chat_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8670,7 +8764,7 @@ func (x *Typing) String() string {
 func (*Typing) ProtoMessage() {}
 
 func (x *Typing) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[74]
+	mi := &file_carillon_v1_chat_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8683,7 +8777,7 @@ func (x *Typing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Typing.ProtoReflect.Descriptor instead.
 func (*Typing) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{74}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Typing) GetStopped() bool {
@@ -8724,7 +8818,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[75]
+	mi := &file_carillon_v1_chat_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8736,7 +8830,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[75]
+	mi := &file_carillon_v1_chat_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8749,7 +8843,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{75}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Welcome) GetSessionId() string {
@@ -8832,7 +8926,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[76]
+	mi := &file_carillon_v1_chat_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8844,7 +8938,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[76]
+	mi := &file_carillon_v1_chat_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8857,7 +8951,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{76}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *NodeAddress) GetClientAddress() string {
@@ -8900,7 +8994,7 @@ type RoundTrips struct {
 
 func (x *RoundTrips) Reset() {
 	*x = RoundTrips{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[77]
+	mi := &file_carillon_v1_chat_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8912,7 +9006,7 @@ func (x *RoundTrips) String() string {
 func (*RoundTrips) ProtoMessage() {}
 
 func (x *RoundTrips) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[77]
+	mi := &file_carillon_v1_chat_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8925,7 +9019,7 @@ func (x *RoundTrips) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrips.ProtoReflect.Descriptor instead.
 func (*RoundTrips) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{77}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RoundTrips) GetZones() []*RoundTrip {
@@ -8948,7 +9042,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[78]
+	mi := &file_carillon_v1_chat_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8960,7 +9054,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[78]
+	mi := &file_carillon_v1_chat_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8973,7 +9067,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{78}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RoundTrip) GetZone() string {
@@ -9014,7 +9108,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[79]
+	mi := &file_carillon_v1_chat_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9026,7 +9120,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[79]
+	mi := &file_carillon_v1_chat_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9039,7 +9133,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{79}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Limits) GetSendsInFlightMax() uint32 {
@@ -9114,7 +9208,7 @@ type SendAck struct {
 
 func (x *SendAck) Reset() {
 	*x = SendAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[80]
+	mi := &file_carillon_v1_chat_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9126,7 +9220,7 @@ func (x *SendAck) String() string {
 func (*SendAck) ProtoMessage() {}
 
 func (x *SendAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[80]
+	mi := &file_carillon_v1_chat_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9139,7 +9233,7 @@ func (x *SendAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendAck.ProtoReflect.Descriptor instead.
 func (*SendAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{80}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SendAck) GetRequestId() uint64 {
@@ -9185,7 +9279,7 @@ type HeartbeatAck struct {
 
 func (x *HeartbeatAck) Reset() {
 	*x = HeartbeatAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[81]
+	mi := &file_carillon_v1_chat_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9197,7 +9291,7 @@ func (x *HeartbeatAck) String() string {
 func (*HeartbeatAck) ProtoMessage() {}
 
 func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[81]
+	mi := &file_carillon_v1_chat_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9210,7 +9304,7 @@ func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatAck.ProtoReflect.Descriptor instead.
 func (*HeartbeatAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{81}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *HeartbeatAck) GetNonce() uint64 {
@@ -9248,7 +9342,7 @@ type Resync struct {
 
 func (x *Resync) Reset() {
 	*x = Resync{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[82]
+	mi := &file_carillon_v1_chat_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9260,7 +9354,7 @@ func (x *Resync) String() string {
 func (*Resync) ProtoMessage() {}
 
 func (x *Resync) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[82]
+	mi := &file_carillon_v1_chat_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9273,7 +9367,7 @@ func (x *Resync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resync.ProtoReflect.Descriptor instead.
 func (*Resync) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{82}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Resync) GetAfterInboxSeq() uint64 {
@@ -9314,7 +9408,7 @@ type Disconnect struct {
 
 func (x *Disconnect) Reset() {
 	*x = Disconnect{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[83]
+	mi := &file_carillon_v1_chat_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9326,7 +9420,7 @@ func (x *Disconnect) String() string {
 func (*Disconnect) ProtoMessage() {}
 
 func (x *Disconnect) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[83]
+	mi := &file_carillon_v1_chat_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9339,7 +9433,7 @@ func (x *Disconnect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disconnect.ProtoReflect.Descriptor instead.
 func (*Disconnect) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{83}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Disconnect) GetReason() Disconnect_Reason {
@@ -9391,7 +9485,7 @@ type RequestError struct {
 
 func (x *RequestError) Reset() {
 	*x = RequestError{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[84]
+	mi := &file_carillon_v1_chat_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9403,7 +9497,7 @@ func (x *RequestError) String() string {
 func (*RequestError) ProtoMessage() {}
 
 func (x *RequestError) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[84]
+	mi := &file_carillon_v1_chat_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9416,7 +9510,7 @@ func (x *RequestError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestError.ProtoReflect.Descriptor instead.
 func (*RequestError) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{84}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RequestError) GetRequestId() uint64 {
@@ -9482,7 +9576,7 @@ type SendMessageRequest struct {
 
 func (x *SendMessageRequest) Reset() {
 	*x = SendMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[85]
+	mi := &file_carillon_v1_chat_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9494,7 +9588,7 @@ func (x *SendMessageRequest) String() string {
 func (*SendMessageRequest) ProtoMessage() {}
 
 func (x *SendMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[85]
+	mi := &file_carillon_v1_chat_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9507,7 +9601,7 @@ func (x *SendMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendMessageRequest.ProtoReflect.Descriptor instead.
 func (*SendMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{85}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SendMessageRequest) GetConversationId() string {
@@ -9559,7 +9653,7 @@ type SendMessageResponse struct {
 
 func (x *SendMessageResponse) Reset() {
 	*x = SendMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[86]
+	mi := &file_carillon_v1_chat_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9571,7 +9665,7 @@ func (x *SendMessageResponse) String() string {
 func (*SendMessageResponse) ProtoMessage() {}
 
 func (x *SendMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[86]
+	mi := &file_carillon_v1_chat_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9584,7 +9678,7 @@ func (x *SendMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendMessageResponse.ProtoReflect.Descriptor instead.
 func (*SendMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{86}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SendMessageResponse) GetSeq() uint64 {
@@ -9631,7 +9725,7 @@ type PartialMessage struct {
 
 func (x *PartialMessage) Reset() {
 	*x = PartialMessage{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[87]
+	mi := &file_carillon_v1_chat_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9643,7 +9737,7 @@ func (x *PartialMessage) String() string {
 func (*PartialMessage) ProtoMessage() {}
 
 func (x *PartialMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[87]
+	mi := &file_carillon_v1_chat_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9656,7 +9750,7 @@ func (x *PartialMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartialMessage.ProtoReflect.Descriptor instead.
 func (*PartialMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{87}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *PartialMessage) GetClientMessageId() string {
@@ -9706,7 +9800,7 @@ type SendPartialMessageRequest struct {
 
 func (x *SendPartialMessageRequest) Reset() {
 	*x = SendPartialMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[88]
+	mi := &file_carillon_v1_chat_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9718,7 +9812,7 @@ func (x *SendPartialMessageRequest) String() string {
 func (*SendPartialMessageRequest) ProtoMessage() {}
 
 func (x *SendPartialMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[88]
+	mi := &file_carillon_v1_chat_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9731,7 +9825,7 @@ func (x *SendPartialMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendPartialMessageRequest.ProtoReflect.Descriptor instead.
 func (*SendPartialMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{88}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SendPartialMessageRequest) GetConversationId() string {
@@ -9759,7 +9853,7 @@ type SendPartialMessageResponse struct {
 
 func (x *SendPartialMessageResponse) Reset() {
 	*x = SendPartialMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[89]
+	mi := &file_carillon_v1_chat_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9771,7 +9865,7 @@ func (x *SendPartialMessageResponse) String() string {
 func (*SendPartialMessageResponse) ProtoMessage() {}
 
 func (x *SendPartialMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[89]
+	mi := &file_carillon_v1_chat_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9784,7 +9878,7 @@ func (x *SendPartialMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendPartialMessageResponse.ProtoReflect.Descriptor instead.
 func (*SendPartialMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{89}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SendPartialMessageResponse) GetStoppedByIds() []string {
@@ -9813,7 +9907,7 @@ type EditMessageRequest struct {
 
 func (x *EditMessageRequest) Reset() {
 	*x = EditMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[90]
+	mi := &file_carillon_v1_chat_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9825,7 +9919,7 @@ func (x *EditMessageRequest) String() string {
 func (*EditMessageRequest) ProtoMessage() {}
 
 func (x *EditMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[90]
+	mi := &file_carillon_v1_chat_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9838,7 +9932,7 @@ func (x *EditMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditMessageRequest.ProtoReflect.Descriptor instead.
 func (*EditMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{90}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *EditMessageRequest) GetConversationId() string {
@@ -9872,7 +9966,7 @@ type EditMessageResponse struct {
 
 func (x *EditMessageResponse) Reset() {
 	*x = EditMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[91]
+	mi := &file_carillon_v1_chat_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9884,7 +9978,7 @@ func (x *EditMessageResponse) String() string {
 func (*EditMessageResponse) ProtoMessage() {}
 
 func (x *EditMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[91]
+	mi := &file_carillon_v1_chat_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9897,7 +9991,7 @@ func (x *EditMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditMessageResponse.ProtoReflect.Descriptor instead.
 func (*EditMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{91}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *EditMessageResponse) GetRevision() uint64 {
@@ -9921,7 +10015,7 @@ type DeleteMessageRequest struct {
 
 func (x *DeleteMessageRequest) Reset() {
 	*x = DeleteMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[92]
+	mi := &file_carillon_v1_chat_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9933,7 +10027,7 @@ func (x *DeleteMessageRequest) String() string {
 func (*DeleteMessageRequest) ProtoMessage() {}
 
 func (x *DeleteMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[92]
+	mi := &file_carillon_v1_chat_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9946,7 +10040,7 @@ func (x *DeleteMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMessageRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{92}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DeleteMessageRequest) GetConversationId() string {
@@ -9973,7 +10067,7 @@ type DeleteMessageResponse struct {
 
 func (x *DeleteMessageResponse) Reset() {
 	*x = DeleteMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[93]
+	mi := &file_carillon_v1_chat_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9985,7 +10079,7 @@ func (x *DeleteMessageResponse) String() string {
 func (*DeleteMessageResponse) ProtoMessage() {}
 
 func (x *DeleteMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[93]
+	mi := &file_carillon_v1_chat_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9998,7 +10092,7 @@ func (x *DeleteMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMessageResponse.ProtoReflect.Descriptor instead.
 func (*DeleteMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{93}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DeleteMessageResponse) GetRevision() uint64 {
@@ -10020,7 +10114,7 @@ type ListEditsRequest struct {
 
 func (x *ListEditsRequest) Reset() {
 	*x = ListEditsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[94]
+	mi := &file_carillon_v1_chat_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10032,7 +10126,7 @@ func (x *ListEditsRequest) String() string {
 func (*ListEditsRequest) ProtoMessage() {}
 
 func (x *ListEditsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[94]
+	mi := &file_carillon_v1_chat_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10045,7 +10139,7 @@ func (x *ListEditsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEditsRequest.ProtoReflect.Descriptor instead.
 func (*ListEditsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{94}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListEditsRequest) GetConversationId() string {
@@ -10072,7 +10166,7 @@ type ListEditsResponse struct {
 
 func (x *ListEditsResponse) Reset() {
 	*x = ListEditsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[95]
+	mi := &file_carillon_v1_chat_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10084,7 +10178,7 @@ func (x *ListEditsResponse) String() string {
 func (*ListEditsResponse) ProtoMessage() {}
 
 func (x *ListEditsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[95]
+	mi := &file_carillon_v1_chat_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10097,7 +10191,7 @@ func (x *ListEditsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEditsResponse.ProtoReflect.Descriptor instead.
 func (*ListEditsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{95}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ListEditsResponse) GetEdits() []*Edit {
@@ -10120,7 +10214,7 @@ type Edit struct {
 
 func (x *Edit) Reset() {
 	*x = Edit{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[96]
+	mi := &file_carillon_v1_chat_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10132,7 +10226,7 @@ func (x *Edit) String() string {
 func (*Edit) ProtoMessage() {}
 
 func (x *Edit) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[96]
+	mi := &file_carillon_v1_chat_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10145,7 +10239,7 @@ func (x *Edit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Edit.ProtoReflect.Descriptor instead.
 func (*Edit) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{96}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Edit) GetContent() *Content {
@@ -10182,7 +10276,7 @@ type AddReactionRequest struct {
 
 func (x *AddReactionRequest) Reset() {
 	*x = AddReactionRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[97]
+	mi := &file_carillon_v1_chat_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10194,7 +10288,7 @@ func (x *AddReactionRequest) String() string {
 func (*AddReactionRequest) ProtoMessage() {}
 
 func (x *AddReactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[97]
+	mi := &file_carillon_v1_chat_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10207,7 +10301,7 @@ func (x *AddReactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReactionRequest.ProtoReflect.Descriptor instead.
 func (*AddReactionRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{97}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *AddReactionRequest) GetConversationId() string {
@@ -10241,7 +10335,7 @@ type AddReactionResponse struct {
 
 func (x *AddReactionResponse) Reset() {
 	*x = AddReactionResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[98]
+	mi := &file_carillon_v1_chat_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10253,7 +10347,7 @@ func (x *AddReactionResponse) String() string {
 func (*AddReactionResponse) ProtoMessage() {}
 
 func (x *AddReactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[98]
+	mi := &file_carillon_v1_chat_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10266,7 +10360,7 @@ func (x *AddReactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReactionResponse.ProtoReflect.Descriptor instead.
 func (*AddReactionResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{98}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *AddReactionResponse) GetRevision() uint64 {
@@ -10293,7 +10387,7 @@ type DeleteReactionRequest struct {
 
 func (x *DeleteReactionRequest) Reset() {
 	*x = DeleteReactionRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[99]
+	mi := &file_carillon_v1_chat_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10305,7 +10399,7 @@ func (x *DeleteReactionRequest) String() string {
 func (*DeleteReactionRequest) ProtoMessage() {}
 
 func (x *DeleteReactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[99]
+	mi := &file_carillon_v1_chat_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10318,7 +10412,7 @@ func (x *DeleteReactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReactionRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReactionRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{99}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *DeleteReactionRequest) GetConversationId() string {
@@ -10359,7 +10453,7 @@ type DeleteReactionResponse struct {
 
 func (x *DeleteReactionResponse) Reset() {
 	*x = DeleteReactionResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[100]
+	mi := &file_carillon_v1_chat_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10371,7 +10465,7 @@ func (x *DeleteReactionResponse) String() string {
 func (*DeleteReactionResponse) ProtoMessage() {}
 
 func (x *DeleteReactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[100]
+	mi := &file_carillon_v1_chat_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10384,7 +10478,7 @@ func (x *DeleteReactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReactionResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReactionResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{100}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DeleteReactionResponse) GetRevision() uint64 {
@@ -10413,7 +10507,7 @@ type ListReactionsRequest struct {
 
 func (x *ListReactionsRequest) Reset() {
 	*x = ListReactionsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[101]
+	mi := &file_carillon_v1_chat_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10425,7 +10519,7 @@ func (x *ListReactionsRequest) String() string {
 func (*ListReactionsRequest) ProtoMessage() {}
 
 func (x *ListReactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[101]
+	mi := &file_carillon_v1_chat_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10438,7 +10532,7 @@ func (x *ListReactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListReactionsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{101}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ListReactionsRequest) GetConversationId() string {
@@ -10488,7 +10582,7 @@ type ListReactionsResponse struct {
 
 func (x *ListReactionsResponse) Reset() {
 	*x = ListReactionsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[102]
+	mi := &file_carillon_v1_chat_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10500,7 +10594,7 @@ func (x *ListReactionsResponse) String() string {
 func (*ListReactionsResponse) ProtoMessage() {}
 
 func (x *ListReactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[102]
+	mi := &file_carillon_v1_chat_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10513,7 +10607,7 @@ func (x *ListReactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListReactionsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{102}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ListReactionsResponse) GetUsers() []*ReactionUser {
@@ -10543,7 +10637,7 @@ type ReactionUser struct {
 
 func (x *ReactionUser) Reset() {
 	*x = ReactionUser{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[103]
+	mi := &file_carillon_v1_chat_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10555,7 +10649,7 @@ func (x *ReactionUser) String() string {
 func (*ReactionUser) ProtoMessage() {}
 
 func (x *ReactionUser) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[103]
+	mi := &file_carillon_v1_chat_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10568,7 +10662,7 @@ func (x *ReactionUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReactionUser.ProtoReflect.Descriptor instead.
 func (*ReactionUser) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{103}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ReactionUser) GetUserId() string {
@@ -10601,7 +10695,7 @@ type PinMessageRequest struct {
 
 func (x *PinMessageRequest) Reset() {
 	*x = PinMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[104]
+	mi := &file_carillon_v1_chat_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10613,7 +10707,7 @@ func (x *PinMessageRequest) String() string {
 func (*PinMessageRequest) ProtoMessage() {}
 
 func (x *PinMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[104]
+	mi := &file_carillon_v1_chat_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10626,7 +10720,7 @@ func (x *PinMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinMessageRequest.ProtoReflect.Descriptor instead.
 func (*PinMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{104}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *PinMessageRequest) GetConversationId() string {
@@ -10653,7 +10747,7 @@ type PinMessageResponse struct {
 
 func (x *PinMessageResponse) Reset() {
 	*x = PinMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[105]
+	mi := &file_carillon_v1_chat_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10665,7 +10759,7 @@ func (x *PinMessageResponse) String() string {
 func (*PinMessageResponse) ProtoMessage() {}
 
 func (x *PinMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[105]
+	mi := &file_carillon_v1_chat_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10678,7 +10772,7 @@ func (x *PinMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinMessageResponse.ProtoReflect.Descriptor instead.
 func (*PinMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{105}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *PinMessageResponse) GetRevision() uint64 {
@@ -10700,7 +10794,7 @@ type UnpinMessageRequest struct {
 
 func (x *UnpinMessageRequest) Reset() {
 	*x = UnpinMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[106]
+	mi := &file_carillon_v1_chat_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10712,7 +10806,7 @@ func (x *UnpinMessageRequest) String() string {
 func (*UnpinMessageRequest) ProtoMessage() {}
 
 func (x *UnpinMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[106]
+	mi := &file_carillon_v1_chat_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10725,7 +10819,7 @@ func (x *UnpinMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinMessageRequest.ProtoReflect.Descriptor instead.
 func (*UnpinMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{106}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *UnpinMessageRequest) GetConversationId() string {
@@ -10752,7 +10846,7 @@ type UnpinMessageResponse struct {
 
 func (x *UnpinMessageResponse) Reset() {
 	*x = UnpinMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[107]
+	mi := &file_carillon_v1_chat_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10764,7 +10858,7 @@ func (x *UnpinMessageResponse) String() string {
 func (*UnpinMessageResponse) ProtoMessage() {}
 
 func (x *UnpinMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[107]
+	mi := &file_carillon_v1_chat_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10777,7 +10871,7 @@ func (x *UnpinMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinMessageResponse.ProtoReflect.Descriptor instead.
 func (*UnpinMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{107}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *UnpinMessageResponse) GetRevision() uint64 {
@@ -10802,7 +10896,7 @@ type ListPinsRequest struct {
 
 func (x *ListPinsRequest) Reset() {
 	*x = ListPinsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[108]
+	mi := &file_carillon_v1_chat_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10814,7 +10908,7 @@ func (x *ListPinsRequest) String() string {
 func (*ListPinsRequest) ProtoMessage() {}
 
 func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[108]
+	mi := &file_carillon_v1_chat_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10827,7 +10921,7 @@ func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsRequest.ProtoReflect.Descriptor instead.
 func (*ListPinsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{108}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ListPinsRequest) GetConversationId() string {
@@ -10863,7 +10957,7 @@ type ListPinsResponse struct {
 
 func (x *ListPinsResponse) Reset() {
 	*x = ListPinsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[109]
+	mi := &file_carillon_v1_chat_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10875,7 +10969,7 @@ func (x *ListPinsResponse) String() string {
 func (*ListPinsResponse) ProtoMessage() {}
 
 func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[109]
+	mi := &file_carillon_v1_chat_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10888,7 +10982,7 @@ func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsResponse.ProtoReflect.Descriptor instead.
 func (*ListPinsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{109}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ListPinsResponse) GetPins() []*Pin {
@@ -10919,7 +11013,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[110]
+	mi := &file_carillon_v1_chat_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10931,7 +11025,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[110]
+	mi := &file_carillon_v1_chat_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10944,7 +11038,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{110}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Pin) GetMessage() *Message {
@@ -10985,7 +11079,7 @@ type HideMessagesRequest struct {
 
 func (x *HideMessagesRequest) Reset() {
 	*x = HideMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[111]
+	mi := &file_carillon_v1_chat_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10997,7 +11091,7 @@ func (x *HideMessagesRequest) String() string {
 func (*HideMessagesRequest) ProtoMessage() {}
 
 func (x *HideMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[111]
+	mi := &file_carillon_v1_chat_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11010,7 +11104,7 @@ func (x *HideMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideMessagesRequest.ProtoReflect.Descriptor instead.
 func (*HideMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{111}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *HideMessagesRequest) GetConversationId() string {
@@ -11044,7 +11138,7 @@ type HideMessagesResponse struct {
 
 func (x *HideMessagesResponse) Reset() {
 	*x = HideMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[112]
+	mi := &file_carillon_v1_chat_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11056,7 +11150,7 @@ func (x *HideMessagesResponse) String() string {
 func (*HideMessagesResponse) ProtoMessage() {}
 
 func (x *HideMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[112]
+	mi := &file_carillon_v1_chat_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11069,7 +11163,7 @@ func (x *HideMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideMessagesResponse.ProtoReflect.Descriptor instead.
 func (*HideMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{112}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *HideMessagesResponse) GetState() *ConversationState {
@@ -11089,7 +11183,7 @@ type HideConversationRequest struct {
 
 func (x *HideConversationRequest) Reset() {
 	*x = HideConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[113]
+	mi := &file_carillon_v1_chat_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11101,7 +11195,7 @@ func (x *HideConversationRequest) String() string {
 func (*HideConversationRequest) ProtoMessage() {}
 
 func (x *HideConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[113]
+	mi := &file_carillon_v1_chat_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11114,7 +11208,7 @@ func (x *HideConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideConversationRequest.ProtoReflect.Descriptor instead.
 func (*HideConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{113}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *HideConversationRequest) GetConversationId() string {
@@ -11134,7 +11228,7 @@ type HideConversationResponse struct {
 
 func (x *HideConversationResponse) Reset() {
 	*x = HideConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[114]
+	mi := &file_carillon_v1_chat_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11146,7 +11240,7 @@ func (x *HideConversationResponse) String() string {
 func (*HideConversationResponse) ProtoMessage() {}
 
 func (x *HideConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[114]
+	mi := &file_carillon_v1_chat_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11159,7 +11253,7 @@ func (x *HideConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideConversationResponse.ProtoReflect.Descriptor instead.
 func (*HideConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{114}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *HideConversationResponse) GetState() *ConversationState {
@@ -11186,7 +11280,7 @@ type ListReceiptsRequest struct {
 
 func (x *ListReceiptsRequest) Reset() {
 	*x = ListReceiptsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[115]
+	mi := &file_carillon_v1_chat_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11198,7 +11292,7 @@ func (x *ListReceiptsRequest) String() string {
 func (*ListReceiptsRequest) ProtoMessage() {}
 
 func (x *ListReceiptsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[115]
+	mi := &file_carillon_v1_chat_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11211,7 +11305,7 @@ func (x *ListReceiptsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReceiptsRequest.ProtoReflect.Descriptor instead.
 func (*ListReceiptsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{115}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ListReceiptsRequest) GetConversationId() string {
@@ -11258,7 +11352,7 @@ type ListReceiptsResponse struct {
 
 func (x *ListReceiptsResponse) Reset() {
 	*x = ListReceiptsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[116]
+	mi := &file_carillon_v1_chat_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11270,7 +11364,7 @@ func (x *ListReceiptsResponse) String() string {
 func (*ListReceiptsResponse) ProtoMessage() {}
 
 func (x *ListReceiptsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[116]
+	mi := &file_carillon_v1_chat_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11283,7 +11377,7 @@ func (x *ListReceiptsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReceiptsResponse.ProtoReflect.Descriptor instead.
 func (*ListReceiptsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{116}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ListReceiptsResponse) GetReceipts() []*Receipt {
@@ -11331,7 +11425,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[117]
+	mi := &file_carillon_v1_chat_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11343,7 +11437,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[117]
+	mi := &file_carillon_v1_chat_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11356,7 +11450,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{117}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Receipt) GetUserId() string {
@@ -11413,7 +11507,7 @@ type ListMessagesRequest struct {
 
 func (x *ListMessagesRequest) Reset() {
 	*x = ListMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[118]
+	mi := &file_carillon_v1_chat_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11425,7 +11519,7 @@ func (x *ListMessagesRequest) String() string {
 func (*ListMessagesRequest) ProtoMessage() {}
 
 func (x *ListMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[118]
+	mi := &file_carillon_v1_chat_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11438,7 +11532,7 @@ func (x *ListMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ListMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{118}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ListMessagesRequest) GetConversationId() string {
@@ -11579,7 +11673,7 @@ type Seqs struct {
 
 func (x *Seqs) Reset() {
 	*x = Seqs{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[119]
+	mi := &file_carillon_v1_chat_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11591,7 +11685,7 @@ func (x *Seqs) String() string {
 func (*Seqs) ProtoMessage() {}
 
 func (x *Seqs) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[119]
+	mi := &file_carillon_v1_chat_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11604,7 +11698,7 @@ func (x *Seqs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seqs.ProtoReflect.Descriptor instead.
 func (*Seqs) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{119}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Seqs) GetSeqs() []uint64 {
@@ -11645,7 +11739,7 @@ type ListMessagesResponse struct {
 
 func (x *ListMessagesResponse) Reset() {
 	*x = ListMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[120]
+	mi := &file_carillon_v1_chat_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11657,7 +11751,7 @@ func (x *ListMessagesResponse) String() string {
 func (*ListMessagesResponse) ProtoMessage() {}
 
 func (x *ListMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[120]
+	mi := &file_carillon_v1_chat_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11670,7 +11764,7 @@ func (x *ListMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ListMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{120}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ListMessagesResponse) GetMessages() []*Message {
@@ -11764,7 +11858,7 @@ type SyncRequest struct {
 
 func (x *SyncRequest) Reset() {
 	*x = SyncRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[121]
+	mi := &file_carillon_v1_chat_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11776,7 +11870,7 @@ func (x *SyncRequest) String() string {
 func (*SyncRequest) ProtoMessage() {}
 
 func (x *SyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[121]
+	mi := &file_carillon_v1_chat_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11789,7 +11883,7 @@ func (x *SyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
 func (*SyncRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{121}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *SyncRequest) GetInboxCursor() uint64 {
@@ -11850,7 +11944,7 @@ type SyncResponse struct {
 
 func (x *SyncResponse) Reset() {
 	*x = SyncResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[122]
+	mi := &file_carillon_v1_chat_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11862,7 +11956,7 @@ func (x *SyncResponse) String() string {
 func (*SyncResponse) ProtoMessage() {}
 
 func (x *SyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[122]
+	mi := &file_carillon_v1_chat_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11875,7 +11969,7 @@ func (x *SyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncResponse.ProtoReflect.Descriptor instead.
 func (*SyncResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{122}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *SyncResponse) GetEntries() []*InboxEntry {
@@ -11940,7 +12034,7 @@ type ListConversationsRequest struct {
 
 func (x *ListConversationsRequest) Reset() {
 	*x = ListConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[123]
+	mi := &file_carillon_v1_chat_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11952,7 +12046,7 @@ func (x *ListConversationsRequest) String() string {
 func (*ListConversationsRequest) ProtoMessage() {}
 
 func (x *ListConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[123]
+	mi := &file_carillon_v1_chat_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11965,7 +12059,7 @@ func (x *ListConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConversationsRequest.ProtoReflect.Descriptor instead.
 func (*ListConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{123}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ListConversationsRequest) GetPageSize() uint32 {
@@ -12067,7 +12161,7 @@ type ConversationSummary struct {
 
 func (x *ConversationSummary) Reset() {
 	*x = ConversationSummary{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[124]
+	mi := &file_carillon_v1_chat_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12079,7 +12173,7 @@ func (x *ConversationSummary) String() string {
 func (*ConversationSummary) ProtoMessage() {}
 
 func (x *ConversationSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[124]
+	mi := &file_carillon_v1_chat_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12092,7 +12186,7 @@ func (x *ConversationSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationSummary.ProtoReflect.Descriptor instead.
 func (*ConversationSummary) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{124}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ConversationSummary) GetConversationId() string {
@@ -12204,7 +12298,7 @@ type ListConversationsResponse struct {
 
 func (x *ListConversationsResponse) Reset() {
 	*x = ListConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[125]
+	mi := &file_carillon_v1_chat_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12216,7 +12310,7 @@ func (x *ListConversationsResponse) String() string {
 func (*ListConversationsResponse) ProtoMessage() {}
 
 func (x *ListConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[125]
+	mi := &file_carillon_v1_chat_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12229,7 +12323,7 @@ func (x *ListConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConversationsResponse.ProtoReflect.Descriptor instead.
 func (*ListConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{125}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ListConversationsResponse) GetConversations() []*ConversationSummary {
@@ -12298,7 +12392,7 @@ type SearchConversationsRequest struct {
 
 func (x *SearchConversationsRequest) Reset() {
 	*x = SearchConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[126]
+	mi := &file_carillon_v1_chat_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12310,7 +12404,7 @@ func (x *SearchConversationsRequest) String() string {
 func (*SearchConversationsRequest) ProtoMessage() {}
 
 func (x *SearchConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[126]
+	mi := &file_carillon_v1_chat_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12323,7 +12417,7 @@ func (x *SearchConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchConversationsRequest.ProtoReflect.Descriptor instead.
 func (*SearchConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{126}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *SearchConversationsRequest) GetQuery() string {
@@ -12359,7 +12453,7 @@ type SearchConversationsResponse struct {
 
 func (x *SearchConversationsResponse) Reset() {
 	*x = SearchConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[127]
+	mi := &file_carillon_v1_chat_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12371,7 +12465,7 @@ func (x *SearchConversationsResponse) String() string {
 func (*SearchConversationsResponse) ProtoMessage() {}
 
 func (x *SearchConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[127]
+	mi := &file_carillon_v1_chat_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12384,7 +12478,7 @@ func (x *SearchConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchConversationsResponse.ProtoReflect.Descriptor instead.
 func (*SearchConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{127}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *SearchConversationsResponse) GetConversations() []*ConversationMatch {
@@ -12419,7 +12513,7 @@ type SearchPublicGroupsRequest struct {
 
 func (x *SearchPublicGroupsRequest) Reset() {
 	*x = SearchPublicGroupsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[128]
+	mi := &file_carillon_v1_chat_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12431,7 +12525,7 @@ func (x *SearchPublicGroupsRequest) String() string {
 func (*SearchPublicGroupsRequest) ProtoMessage() {}
 
 func (x *SearchPublicGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[128]
+	mi := &file_carillon_v1_chat_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12444,7 +12538,7 @@ func (x *SearchPublicGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPublicGroupsRequest.ProtoReflect.Descriptor instead.
 func (*SearchPublicGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{128}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *SearchPublicGroupsRequest) GetQuery() string {
@@ -12481,7 +12575,7 @@ type SearchPublicGroupsResponse struct {
 
 func (x *SearchPublicGroupsResponse) Reset() {
 	*x = SearchPublicGroupsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[129]
+	mi := &file_carillon_v1_chat_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12493,7 +12587,7 @@ func (x *SearchPublicGroupsResponse) String() string {
 func (*SearchPublicGroupsResponse) ProtoMessage() {}
 
 func (x *SearchPublicGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[129]
+	mi := &file_carillon_v1_chat_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12506,7 +12600,7 @@ func (x *SearchPublicGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPublicGroupsResponse.ProtoReflect.Descriptor instead.
 func (*SearchPublicGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{129}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *SearchPublicGroupsResponse) GetGroups() []*Conversation {
@@ -12536,7 +12630,7 @@ type ConversationMatch struct {
 
 func (x *ConversationMatch) Reset() {
 	*x = ConversationMatch{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[130]
+	mi := &file_carillon_v1_chat_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12548,7 +12642,7 @@ func (x *ConversationMatch) String() string {
 func (*ConversationMatch) ProtoMessage() {}
 
 func (x *ConversationMatch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[130]
+	mi := &file_carillon_v1_chat_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12561,7 +12655,7 @@ func (x *ConversationMatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationMatch.ProtoReflect.Descriptor instead.
 func (*ConversationMatch) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{130}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ConversationMatch) GetConversation() *Conversation {
@@ -12620,7 +12714,7 @@ type SearchRequest struct {
 
 func (x *SearchRequest) Reset() {
 	*x = SearchRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[131]
+	mi := &file_carillon_v1_chat_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12632,7 +12726,7 @@ func (x *SearchRequest) String() string {
 func (*SearchRequest) ProtoMessage() {}
 
 func (x *SearchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[131]
+	mi := &file_carillon_v1_chat_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12645,7 +12739,7 @@ func (x *SearchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchRequest.ProtoReflect.Descriptor instead.
 func (*SearchRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{131}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *SearchRequest) GetQuery() string {
@@ -12734,7 +12828,7 @@ type SearchFilter struct {
 
 func (x *SearchFilter) Reset() {
 	*x = SearchFilter{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[132]
+	mi := &file_carillon_v1_chat_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12746,7 +12840,7 @@ func (x *SearchFilter) String() string {
 func (*SearchFilter) ProtoMessage() {}
 
 func (x *SearchFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[132]
+	mi := &file_carillon_v1_chat_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12759,7 +12853,7 @@ func (x *SearchFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFilter.ProtoReflect.Descriptor instead.
 func (*SearchFilter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{132}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *SearchFilter) GetKind() isSearchFilter_Kind {
@@ -12897,7 +12991,7 @@ type SearchFilters struct {
 
 func (x *SearchFilters) Reset() {
 	*x = SearchFilters{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[133]
+	mi := &file_carillon_v1_chat_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12909,7 +13003,7 @@ func (x *SearchFilters) String() string {
 func (*SearchFilters) ProtoMessage() {}
 
 func (x *SearchFilters) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[133]
+	mi := &file_carillon_v1_chat_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12922,7 +13016,7 @@ func (x *SearchFilters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFilters.ProtoReflect.Descriptor instead.
 func (*SearchFilters) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{133}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *SearchFilters) GetFilters() []*SearchFilter {
@@ -12961,7 +13055,7 @@ type AttributeFilter struct {
 
 func (x *AttributeFilter) Reset() {
 	*x = AttributeFilter{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[134]
+	mi := &file_carillon_v1_chat_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12973,7 +13067,7 @@ func (x *AttributeFilter) String() string {
 func (*AttributeFilter) ProtoMessage() {}
 
 func (x *AttributeFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[134]
+	mi := &file_carillon_v1_chat_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12986,7 +13080,7 @@ func (x *AttributeFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttributeFilter.ProtoReflect.Descriptor instead.
 func (*AttributeFilter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{134}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *AttributeFilter) GetName() string {
@@ -13105,7 +13199,7 @@ type AttributeRange struct {
 
 func (x *AttributeRange) Reset() {
 	*x = AttributeRange{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[135]
+	mi := &file_carillon_v1_chat_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13117,7 +13211,7 @@ func (x *AttributeRange) String() string {
 func (*AttributeRange) ProtoMessage() {}
 
 func (x *AttributeRange) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[135]
+	mi := &file_carillon_v1_chat_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13130,7 +13224,7 @@ func (x *AttributeRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttributeRange.ProtoReflect.Descriptor instead.
 func (*AttributeRange) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{135}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *AttributeRange) GetGt() string {
@@ -13174,7 +13268,7 @@ type SentFilter struct {
 
 func (x *SentFilter) Reset() {
 	*x = SentFilter{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[136]
+	mi := &file_carillon_v1_chat_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13186,7 +13280,7 @@ func (x *SentFilter) String() string {
 func (*SentFilter) ProtoMessage() {}
 
 func (x *SentFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[136]
+	mi := &file_carillon_v1_chat_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13199,7 +13293,7 @@ func (x *SentFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SentFilter.ProtoReflect.Descriptor instead.
 func (*SentFilter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{136}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *SentFilter) GetStartMs() int64 {
@@ -13235,7 +13329,7 @@ type SearchResponse struct {
 
 func (x *SearchResponse) Reset() {
 	*x = SearchResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[137]
+	mi := &file_carillon_v1_chat_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13247,7 +13341,7 @@ func (x *SearchResponse) String() string {
 func (*SearchResponse) ProtoMessage() {}
 
 func (x *SearchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[137]
+	mi := &file_carillon_v1_chat_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13260,7 +13354,7 @@ func (x *SearchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchResponse.ProtoReflect.Descriptor instead.
 func (*SearchResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{137}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *SearchResponse) GetHits() []*SearchHit {
@@ -13316,7 +13410,7 @@ type SearchHit struct {
 
 func (x *SearchHit) Reset() {
 	*x = SearchHit{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[138]
+	mi := &file_carillon_v1_chat_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13328,7 +13422,7 @@ func (x *SearchHit) String() string {
 func (*SearchHit) ProtoMessage() {}
 
 func (x *SearchHit) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[138]
+	mi := &file_carillon_v1_chat_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13341,7 +13435,7 @@ func (x *SearchHit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchHit.ProtoReflect.Descriptor instead.
 func (*SearchHit) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{138}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *SearchHit) GetMessage() *Message {
@@ -13385,7 +13479,7 @@ type TextRange struct {
 
 func (x *TextRange) Reset() {
 	*x = TextRange{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[139]
+	mi := &file_carillon_v1_chat_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13397,7 +13491,7 @@ func (x *TextRange) String() string {
 func (*TextRange) ProtoMessage() {}
 
 func (x *TextRange) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[139]
+	mi := &file_carillon_v1_chat_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13410,7 +13504,7 @@ func (x *TextRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextRange.ProtoReflect.Descriptor instead.
 func (*TextRange) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{139}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *TextRange) GetStart() uint32 {
@@ -13439,7 +13533,7 @@ type ConversationHits struct {
 
 func (x *ConversationHits) Reset() {
 	*x = ConversationHits{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[140]
+	mi := &file_carillon_v1_chat_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13451,7 +13545,7 @@ func (x *ConversationHits) String() string {
 func (*ConversationHits) ProtoMessage() {}
 
 func (x *ConversationHits) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[140]
+	mi := &file_carillon_v1_chat_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13464,7 +13558,7 @@ func (x *ConversationHits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationHits.ProtoReflect.Descriptor instead.
 func (*ConversationHits) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{140}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ConversationHits) GetConversationId() string {
@@ -13497,7 +13591,7 @@ type MarkReadRequest struct {
 
 func (x *MarkReadRequest) Reset() {
 	*x = MarkReadRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[141]
+	mi := &file_carillon_v1_chat_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13509,7 +13603,7 @@ func (x *MarkReadRequest) String() string {
 func (*MarkReadRequest) ProtoMessage() {}
 
 func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[141]
+	mi := &file_carillon_v1_chat_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13522,7 +13616,7 @@ func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadRequest.ProtoReflect.Descriptor instead.
 func (*MarkReadRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{141}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *MarkReadRequest) GetConversationId() string {
@@ -13559,7 +13653,7 @@ type MarkReadResponse struct {
 
 func (x *MarkReadResponse) Reset() {
 	*x = MarkReadResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[142]
+	mi := &file_carillon_v1_chat_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13571,7 +13665,7 @@ func (x *MarkReadResponse) String() string {
 func (*MarkReadResponse) ProtoMessage() {}
 
 func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[142]
+	mi := &file_carillon_v1_chat_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13584,7 +13678,7 @@ func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadResponse.ProtoReflect.Descriptor instead.
 func (*MarkReadResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{142}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *MarkReadResponse) GetReadSeq() uint64 {
@@ -13615,14 +13709,17 @@ type UpdateConversationStateRequest struct {
 	// Chooses which messages of the conversation notify the caller.
 	Notifications *NotificationSetting `protobuf:"bytes,5,opt,name=notifications,proto3" json:"notifications,omitempty"`
 	// Stores a draft; an empty one deletes it.
-	Draft         *Draft `protobuf:"bytes,6,opt,name=draft,proto3" json:"draft,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Draft *Draft `protobuf:"bytes,6,opt,name=draft,proto3" json:"draft,omitempty"`
+	// The `updated_at_ms` of the draft that `draft` replaces; 0: none. If another draft is stored, it
+	// stays, and the response has it. Left out: replaces any draft. Needs the feature `draft_versions`.
+	ReplacesDraftAtMs *int64 `protobuf:"varint,7,opt,name=replaces_draft_at_ms,json=replacesDraftAtMs,proto3,oneof" json:"replaces_draft_at_ms,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *UpdateConversationStateRequest) Reset() {
 	*x = UpdateConversationStateRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[143]
+	mi := &file_carillon_v1_chat_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13634,7 +13731,7 @@ func (x *UpdateConversationStateRequest) String() string {
 func (*UpdateConversationStateRequest) ProtoMessage() {}
 
 func (x *UpdateConversationStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[143]
+	mi := &file_carillon_v1_chat_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13647,7 +13744,7 @@ func (x *UpdateConversationStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationStateRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConversationStateRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{143}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *UpdateConversationStateRequest) GetConversationId() string {
@@ -13692,6 +13789,13 @@ func (x *UpdateConversationStateRequest) GetDraft() *Draft {
 	return nil
 }
 
+func (x *UpdateConversationStateRequest) GetReplacesDraftAtMs() int64 {
+	if x != nil && x.ReplacesDraftAtMs != nil {
+		return *x.ReplacesDraftAtMs
+	}
+	return 0
+}
+
 type UpdateConversationStateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The state after the call.
@@ -13702,7 +13806,7 @@ type UpdateConversationStateResponse struct {
 
 func (x *UpdateConversationStateResponse) Reset() {
 	*x = UpdateConversationStateResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[144]
+	mi := &file_carillon_v1_chat_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13714,7 +13818,7 @@ func (x *UpdateConversationStateResponse) String() string {
 func (*UpdateConversationStateResponse) ProtoMessage() {}
 
 func (x *UpdateConversationStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[144]
+	mi := &file_carillon_v1_chat_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13727,7 +13831,7 @@ func (x *UpdateConversationStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationStateResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConversationStateResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{144}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *UpdateConversationStateResponse) GetState() *ConversationState {
@@ -13765,7 +13869,7 @@ type CreateConversationRequest struct {
 
 func (x *CreateConversationRequest) Reset() {
 	*x = CreateConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[145]
+	mi := &file_carillon_v1_chat_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13777,7 +13881,7 @@ func (x *CreateConversationRequest) String() string {
 func (*CreateConversationRequest) ProtoMessage() {}
 
 func (x *CreateConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[145]
+	mi := &file_carillon_v1_chat_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13790,7 +13894,7 @@ func (x *CreateConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConversationRequest.ProtoReflect.Descriptor instead.
 func (*CreateConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{145}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *CreateConversationRequest) GetConversationId() string {
@@ -13847,7 +13951,7 @@ type CreateConversationResponse struct {
 
 func (x *CreateConversationResponse) Reset() {
 	*x = CreateConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[146]
+	mi := &file_carillon_v1_chat_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13859,7 +13963,7 @@ func (x *CreateConversationResponse) String() string {
 func (*CreateConversationResponse) ProtoMessage() {}
 
 func (x *CreateConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[146]
+	mi := &file_carillon_v1_chat_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13872,7 +13976,7 @@ func (x *CreateConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConversationResponse.ProtoReflect.Descriptor instead.
 func (*CreateConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{146}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *CreateConversationResponse) GetConversation() *Conversation {
@@ -13899,7 +14003,7 @@ type GetConversationRequest struct {
 
 func (x *GetConversationRequest) Reset() {
 	*x = GetConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[147]
+	mi := &file_carillon_v1_chat_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13911,7 +14015,7 @@ func (x *GetConversationRequest) String() string {
 func (*GetConversationRequest) ProtoMessage() {}
 
 func (x *GetConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[147]
+	mi := &file_carillon_v1_chat_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13924,7 +14028,7 @@ func (x *GetConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConversationRequest.ProtoReflect.Descriptor instead.
 func (*GetConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{147}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *GetConversationRequest) GetConversationId() string {
@@ -13947,7 +14051,7 @@ type GetConversationResponse struct {
 
 func (x *GetConversationResponse) Reset() {
 	*x = GetConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[148]
+	mi := &file_carillon_v1_chat_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13959,7 +14063,7 @@ func (x *GetConversationResponse) String() string {
 func (*GetConversationResponse) ProtoMessage() {}
 
 func (x *GetConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[148]
+	mi := &file_carillon_v1_chat_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13972,7 +14076,7 @@ func (x *GetConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConversationResponse.ProtoReflect.Descriptor instead.
 func (*GetConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{148}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *GetConversationResponse) GetConversation() *Conversation {
@@ -14002,7 +14106,7 @@ type UpdateConversationRequest struct {
 
 func (x *UpdateConversationRequest) Reset() {
 	*x = UpdateConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[149]
+	mi := &file_carillon_v1_chat_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14014,7 +14118,7 @@ func (x *UpdateConversationRequest) String() string {
 func (*UpdateConversationRequest) ProtoMessage() {}
 
 func (x *UpdateConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[149]
+	mi := &file_carillon_v1_chat_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14027,7 +14131,7 @@ func (x *UpdateConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{149}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *UpdateConversationRequest) GetConversationId() string {
@@ -14054,7 +14158,7 @@ type UpdateConversationResponse struct {
 
 func (x *UpdateConversationResponse) Reset() {
 	*x = UpdateConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[150]
+	mi := &file_carillon_v1_chat_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14066,7 +14170,7 @@ func (x *UpdateConversationResponse) String() string {
 func (*UpdateConversationResponse) ProtoMessage() {}
 
 func (x *UpdateConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[150]
+	mi := &file_carillon_v1_chat_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14079,7 +14183,7 @@ func (x *UpdateConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{150}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *UpdateConversationResponse) GetConversation() *Conversation {
@@ -14100,7 +14204,7 @@ type DeleteConversationRequest struct {
 
 func (x *DeleteConversationRequest) Reset() {
 	*x = DeleteConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[151]
+	mi := &file_carillon_v1_chat_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14112,7 +14216,7 @@ func (x *DeleteConversationRequest) String() string {
 func (*DeleteConversationRequest) ProtoMessage() {}
 
 func (x *DeleteConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[151]
+	mi := &file_carillon_v1_chat_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14125,7 +14229,7 @@ func (x *DeleteConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConversationRequest.ProtoReflect.Descriptor instead.
 func (*DeleteConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{151}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *DeleteConversationRequest) GetConversationId() string {
@@ -14145,7 +14249,7 @@ type DeleteConversationResponse struct {
 
 func (x *DeleteConversationResponse) Reset() {
 	*x = DeleteConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[152]
+	mi := &file_carillon_v1_chat_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14157,7 +14261,7 @@ func (x *DeleteConversationResponse) String() string {
 func (*DeleteConversationResponse) ProtoMessage() {}
 
 func (x *DeleteConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[152]
+	mi := &file_carillon_v1_chat_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14170,7 +14274,7 @@ func (x *DeleteConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConversationResponse.ProtoReflect.Descriptor instead.
 func (*DeleteConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{152}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *DeleteConversationResponse) GetLastSeq() uint64 {
@@ -14200,7 +14304,7 @@ type UpdateMemberRequest struct {
 
 func (x *UpdateMemberRequest) Reset() {
 	*x = UpdateMemberRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[153]
+	mi := &file_carillon_v1_chat_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14212,7 +14316,7 @@ func (x *UpdateMemberRequest) String() string {
 func (*UpdateMemberRequest) ProtoMessage() {}
 
 func (x *UpdateMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[153]
+	mi := &file_carillon_v1_chat_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14225,7 +14329,7 @@ func (x *UpdateMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateMemberRequest.ProtoReflect.Descriptor instead.
 func (*UpdateMemberRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{153}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *UpdateMemberRequest) GetConversationId() string {
@@ -14299,7 +14403,7 @@ type UpdateMemberResponse struct {
 
 func (x *UpdateMemberResponse) Reset() {
 	*x = UpdateMemberResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[154]
+	mi := &file_carillon_v1_chat_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14311,7 +14415,7 @@ func (x *UpdateMemberResponse) String() string {
 func (*UpdateMemberResponse) ProtoMessage() {}
 
 func (x *UpdateMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[154]
+	mi := &file_carillon_v1_chat_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14324,7 +14428,7 @@ func (x *UpdateMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateMemberResponse.ProtoReflect.Descriptor instead.
 func (*UpdateMemberResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{154}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *UpdateMemberResponse) GetConversation() *Conversation {
@@ -14352,7 +14456,7 @@ type AddMembersRequest struct {
 
 func (x *AddMembersRequest) Reset() {
 	*x = AddMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[155]
+	mi := &file_carillon_v1_chat_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14364,7 +14468,7 @@ func (x *AddMembersRequest) String() string {
 func (*AddMembersRequest) ProtoMessage() {}
 
 func (x *AddMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[155]
+	mi := &file_carillon_v1_chat_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14377,7 +14481,7 @@ func (x *AddMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMembersRequest.ProtoReflect.Descriptor instead.
 func (*AddMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{155}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *AddMembersRequest) GetConversationId() string {
@@ -14408,7 +14512,7 @@ type AddMembersResponse struct {
 
 func (x *AddMembersResponse) Reset() {
 	*x = AddMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[156]
+	mi := &file_carillon_v1_chat_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14420,7 +14524,7 @@ func (x *AddMembersResponse) String() string {
 func (*AddMembersResponse) ProtoMessage() {}
 
 func (x *AddMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[156]
+	mi := &file_carillon_v1_chat_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14433,7 +14537,7 @@ func (x *AddMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMembersResponse.ProtoReflect.Descriptor instead.
 func (*AddMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{156}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *AddMembersResponse) GetAddedIds() []string {
@@ -14477,7 +14581,7 @@ type RemoveMembersRequest struct {
 
 func (x *RemoveMembersRequest) Reset() {
 	*x = RemoveMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[157]
+	mi := &file_carillon_v1_chat_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14489,7 +14593,7 @@ func (x *RemoveMembersRequest) String() string {
 func (*RemoveMembersRequest) ProtoMessage() {}
 
 func (x *RemoveMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[157]
+	mi := &file_carillon_v1_chat_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14502,7 +14606,7 @@ func (x *RemoveMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMembersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{157}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *RemoveMembersRequest) GetConversationId() string {
@@ -14538,7 +14642,7 @@ type RemoveMembersResponse struct {
 
 func (x *RemoveMembersResponse) Reset() {
 	*x = RemoveMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[158]
+	mi := &file_carillon_v1_chat_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14550,7 +14654,7 @@ func (x *RemoveMembersResponse) String() string {
 func (*RemoveMembersResponse) ProtoMessage() {}
 
 func (x *RemoveMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[158]
+	mi := &file_carillon_v1_chat_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14563,7 +14667,7 @@ func (x *RemoveMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMembersResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{158}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *RemoveMembersResponse) GetRemovedIds() []string {
@@ -14601,7 +14705,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[159]
+	mi := &file_carillon_v1_chat_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14613,7 +14717,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[159]
+	mi := &file_carillon_v1_chat_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14626,7 +14730,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{159}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *ListMembersRequest) GetConversationId() string {
@@ -14672,7 +14776,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[160]
+	mi := &file_carillon_v1_chat_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14684,7 +14788,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[160]
+	mi := &file_carillon_v1_chat_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14697,7 +14801,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{160}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *ListMembersResponse) GetMembers() []*Member {
@@ -14736,7 +14840,7 @@ type AddContactRequest struct {
 
 func (x *AddContactRequest) Reset() {
 	*x = AddContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[161]
+	mi := &file_carillon_v1_chat_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14748,7 +14852,7 @@ func (x *AddContactRequest) String() string {
 func (*AddContactRequest) ProtoMessage() {}
 
 func (x *AddContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[161]
+	mi := &file_carillon_v1_chat_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14761,7 +14865,7 @@ func (x *AddContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddContactRequest.ProtoReflect.Descriptor instead.
 func (*AddContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{161}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *AddContactRequest) GetUserId() string {
@@ -14790,7 +14894,7 @@ type AddContactResponse struct {
 
 func (x *AddContactResponse) Reset() {
 	*x = AddContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	mi := &file_carillon_v1_chat_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14802,7 +14906,7 @@ func (x *AddContactResponse) String() string {
 func (*AddContactResponse) ProtoMessage() {}
 
 func (x *AddContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	mi := &file_carillon_v1_chat_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14815,7 +14919,7 @@ func (x *AddContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddContactResponse.ProtoReflect.Descriptor instead.
 func (*AddContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{162}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *AddContactResponse) GetContact() *Contact {
@@ -14842,7 +14946,7 @@ type DeleteContactRequest struct {
 
 func (x *DeleteContactRequest) Reset() {
 	*x = DeleteContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	mi := &file_carillon_v1_chat_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14854,7 +14958,7 @@ func (x *DeleteContactRequest) String() string {
 func (*DeleteContactRequest) ProtoMessage() {}
 
 func (x *DeleteContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	mi := &file_carillon_v1_chat_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14867,7 +14971,7 @@ func (x *DeleteContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteContactRequest.ProtoReflect.Descriptor instead.
 func (*DeleteContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{163}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *DeleteContactRequest) GetUserId() string {
@@ -14887,7 +14991,7 @@ type DeleteContactResponse struct {
 
 func (x *DeleteContactResponse) Reset() {
 	*x = DeleteContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	mi := &file_carillon_v1_chat_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14899,7 +15003,7 @@ func (x *DeleteContactResponse) String() string {
 func (*DeleteContactResponse) ProtoMessage() {}
 
 func (x *DeleteContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	mi := &file_carillon_v1_chat_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14912,7 +15016,7 @@ func (x *DeleteContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteContactResponse.ProtoReflect.Descriptor instead.
 func (*DeleteContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{164}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *DeleteContactResponse) GetContact() *Contact {
@@ -14937,7 +15041,7 @@ type UpdateContactRequest struct {
 
 func (x *UpdateContactRequest) Reset() {
 	*x = UpdateContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	mi := &file_carillon_v1_chat_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14949,7 +15053,7 @@ func (x *UpdateContactRequest) String() string {
 func (*UpdateContactRequest) ProtoMessage() {}
 
 func (x *UpdateContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	mi := &file_carillon_v1_chat_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14962,7 +15066,7 @@ func (x *UpdateContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateContactRequest.ProtoReflect.Descriptor instead.
 func (*UpdateContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{165}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *UpdateContactRequest) GetUserId() string {
@@ -14998,7 +15102,7 @@ type Tags struct {
 
 func (x *Tags) Reset() {
 	*x = Tags{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	mi := &file_carillon_v1_chat_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15010,7 +15114,7 @@ func (x *Tags) String() string {
 func (*Tags) ProtoMessage() {}
 
 func (x *Tags) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	mi := &file_carillon_v1_chat_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15023,7 +15127,7 @@ func (x *Tags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tags.ProtoReflect.Descriptor instead.
 func (*Tags) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{166}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *Tags) GetTags() []string {
@@ -15043,7 +15147,7 @@ type UpdateContactResponse struct {
 
 func (x *UpdateContactResponse) Reset() {
 	*x = UpdateContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	mi := &file_carillon_v1_chat_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15055,7 +15159,7 @@ func (x *UpdateContactResponse) String() string {
 func (*UpdateContactResponse) ProtoMessage() {}
 
 func (x *UpdateContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	mi := &file_carillon_v1_chat_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15068,7 +15172,7 @@ func (x *UpdateContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateContactResponse.ProtoReflect.Descriptor instead.
 func (*UpdateContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *UpdateContactResponse) GetContact() *Contact {
@@ -15091,7 +15195,7 @@ type BlockUserRequest struct {
 
 func (x *BlockUserRequest) Reset() {
 	*x = BlockUserRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	mi := &file_carillon_v1_chat_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15103,7 +15207,7 @@ func (x *BlockUserRequest) String() string {
 func (*BlockUserRequest) ProtoMessage() {}
 
 func (x *BlockUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	mi := &file_carillon_v1_chat_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15116,7 +15220,7 @@ func (x *BlockUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockUserRequest.ProtoReflect.Descriptor instead.
 func (*BlockUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{168}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *BlockUserRequest) GetUserId() string {
@@ -15143,7 +15247,7 @@ type BlockUserResponse struct {
 
 func (x *BlockUserResponse) Reset() {
 	*x = BlockUserResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	mi := &file_carillon_v1_chat_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15155,7 +15259,7 @@ func (x *BlockUserResponse) String() string {
 func (*BlockUserResponse) ProtoMessage() {}
 
 func (x *BlockUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	mi := &file_carillon_v1_chat_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15168,7 +15272,7 @@ func (x *BlockUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockUserResponse.ProtoReflect.Descriptor instead.
 func (*BlockUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *BlockUserResponse) GetContact() *Contact {
@@ -15188,7 +15292,7 @@ type UnblockUserRequest struct {
 
 func (x *UnblockUserRequest) Reset() {
 	*x = UnblockUserRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	mi := &file_carillon_v1_chat_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15200,7 +15304,7 @@ func (x *UnblockUserRequest) String() string {
 func (*UnblockUserRequest) ProtoMessage() {}
 
 func (x *UnblockUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	mi := &file_carillon_v1_chat_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15213,7 +15317,7 @@ func (x *UnblockUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockUserRequest.ProtoReflect.Descriptor instead.
 func (*UnblockUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{170}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *UnblockUserRequest) GetUserId() string {
@@ -15233,7 +15337,7 @@ type UnblockUserResponse struct {
 
 func (x *UnblockUserResponse) Reset() {
 	*x = UnblockUserResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[171]
+	mi := &file_carillon_v1_chat_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15245,7 +15349,7 @@ func (x *UnblockUserResponse) String() string {
 func (*UnblockUserResponse) ProtoMessage() {}
 
 func (x *UnblockUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[171]
+	mi := &file_carillon_v1_chat_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15258,7 +15362,7 @@ func (x *UnblockUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockUserResponse.ProtoReflect.Descriptor instead.
 func (*UnblockUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{171}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *UnblockUserResponse) GetContact() *Contact {
@@ -15281,7 +15385,7 @@ type UnverifiedText struct {
 
 func (x *UnverifiedText) Reset() {
 	*x = UnverifiedText{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[172]
+	mi := &file_carillon_v1_chat_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15293,7 +15397,7 @@ func (x *UnverifiedText) String() string {
 func (*UnverifiedText) ProtoMessage() {}
 
 func (x *UnverifiedText) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[172]
+	mi := &file_carillon_v1_chat_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15306,7 +15410,7 @@ func (x *UnverifiedText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnverifiedText.ProtoReflect.Descriptor instead.
 func (*UnverifiedText) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *UnverifiedText) GetSeq() uint64 {
@@ -15352,7 +15456,7 @@ type CreateReportRequest struct {
 
 func (x *CreateReportRequest) Reset() {
 	*x = CreateReportRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[173]
+	mi := &file_carillon_v1_chat_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15364,7 +15468,7 @@ func (x *CreateReportRequest) String() string {
 func (*CreateReportRequest) ProtoMessage() {}
 
 func (x *CreateReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[173]
+	mi := &file_carillon_v1_chat_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15377,7 +15481,7 @@ func (x *CreateReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReportRequest.ProtoReflect.Descriptor instead.
 func (*CreateReportRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{173}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *CreateReportRequest) GetRequestId() string {
@@ -15437,7 +15541,7 @@ type CreateReportResponse struct {
 
 func (x *CreateReportResponse) Reset() {
 	*x = CreateReportResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[174]
+	mi := &file_carillon_v1_chat_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15449,7 +15553,7 @@ func (x *CreateReportResponse) String() string {
 func (*CreateReportResponse) ProtoMessage() {}
 
 func (x *CreateReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[174]
+	mi := &file_carillon_v1_chat_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15462,7 +15566,7 @@ func (x *CreateReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReportResponse.ProtoReflect.Descriptor instead.
 func (*CreateReportResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{175}
 }
 
 // A new report in the moderators' queue. carillon.v1.Moderation.ListReports returns its copies.
@@ -15486,7 +15590,7 @@ type ReportCreated struct {
 
 func (x *ReportCreated) Reset() {
 	*x = ReportCreated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[175]
+	mi := &file_carillon_v1_chat_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15498,7 +15602,7 @@ func (x *ReportCreated) String() string {
 func (*ReportCreated) ProtoMessage() {}
 
 func (x *ReportCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[175]
+	mi := &file_carillon_v1_chat_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15511,7 +15615,7 @@ func (x *ReportCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportCreated.ProtoReflect.Descriptor instead.
 func (*ReportCreated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{175}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *ReportCreated) GetReportId() string {
@@ -15571,7 +15675,7 @@ type ListContactsRequest struct {
 
 func (x *ListContactsRequest) Reset() {
 	*x = ListContactsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[176]
+	mi := &file_carillon_v1_chat_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15583,7 +15687,7 @@ func (x *ListContactsRequest) String() string {
 func (*ListContactsRequest) ProtoMessage() {}
 
 func (x *ListContactsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[176]
+	mi := &file_carillon_v1_chat_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15596,7 +15700,7 @@ func (x *ListContactsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContactsRequest.ProtoReflect.Descriptor instead.
 func (*ListContactsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{176}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *ListContactsRequest) GetFilter() ContactFilter {
@@ -15632,7 +15736,7 @@ type ListContactsResponse struct {
 
 func (x *ListContactsResponse) Reset() {
 	*x = ListContactsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[177]
+	mi := &file_carillon_v1_chat_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15644,7 +15748,7 @@ func (x *ListContactsResponse) String() string {
 func (*ListContactsResponse) ProtoMessage() {}
 
 func (x *ListContactsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[177]
+	mi := &file_carillon_v1_chat_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15657,7 +15761,7 @@ func (x *ListContactsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContactsResponse.ProtoReflect.Descriptor instead.
 func (*ListContactsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{177}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *ListContactsResponse) GetContacts() []*Contact {
@@ -15682,7 +15786,7 @@ type ListDevicesRequest struct {
 
 func (x *ListDevicesRequest) Reset() {
 	*x = ListDevicesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[178]
+	mi := &file_carillon_v1_chat_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15694,7 +15798,7 @@ func (x *ListDevicesRequest) String() string {
 func (*ListDevicesRequest) ProtoMessage() {}
 
 func (x *ListDevicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[178]
+	mi := &file_carillon_v1_chat_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15707,7 +15811,7 @@ func (x *ListDevicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDevicesRequest.ProtoReflect.Descriptor instead.
 func (*ListDevicesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{178}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{179}
 }
 
 type ListDevicesResponse struct {
@@ -15720,7 +15824,7 @@ type ListDevicesResponse struct {
 
 func (x *ListDevicesResponse) Reset() {
 	*x = ListDevicesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[179]
+	mi := &file_carillon_v1_chat_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15732,7 +15836,7 @@ func (x *ListDevicesResponse) String() string {
 func (*ListDevicesResponse) ProtoMessage() {}
 
 func (x *ListDevicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[179]
+	mi := &file_carillon_v1_chat_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15745,7 +15849,7 @@ func (x *ListDevicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDevicesResponse.ProtoReflect.Descriptor instead.
 func (*ListDevicesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{179}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *ListDevicesResponse) GetDevices() []*Device {
@@ -15779,7 +15883,7 @@ type Device struct {
 
 func (x *Device) Reset() {
 	*x = Device{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[180]
+	mi := &file_carillon_v1_chat_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15791,7 +15895,7 @@ func (x *Device) String() string {
 func (*Device) ProtoMessage() {}
 
 func (x *Device) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[180]
+	mi := &file_carillon_v1_chat_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15804,7 +15908,7 @@ func (x *Device) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Device.ProtoReflect.Descriptor instead.
 func (*Device) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *Device) GetDeviceId() string {
@@ -15866,7 +15970,7 @@ type DeleteDeviceRequest struct {
 
 func (x *DeleteDeviceRequest) Reset() {
 	*x = DeleteDeviceRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[181]
+	mi := &file_carillon_v1_chat_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15878,7 +15982,7 @@ func (x *DeleteDeviceRequest) String() string {
 func (*DeleteDeviceRequest) ProtoMessage() {}
 
 func (x *DeleteDeviceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[181]
+	mi := &file_carillon_v1_chat_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15891,7 +15995,7 @@ func (x *DeleteDeviceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeviceRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDeviceRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{181}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *DeleteDeviceRequest) GetDeviceId() string {
@@ -15909,7 +16013,7 @@ type DeleteDeviceResponse struct {
 
 func (x *DeleteDeviceResponse) Reset() {
 	*x = DeleteDeviceResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[182]
+	mi := &file_carillon_v1_chat_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15921,7 +16025,7 @@ func (x *DeleteDeviceResponse) String() string {
 func (*DeleteDeviceResponse) ProtoMessage() {}
 
 func (x *DeleteDeviceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[182]
+	mi := &file_carillon_v1_chat_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15934,7 +16038,7 @@ func (x *DeleteDeviceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeviceResponse.ProtoReflect.Descriptor instead.
 func (*DeleteDeviceResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183}
 }
 
 // Without a `transport`, the request deletes the target and needs only `device_id`. An invalid field
@@ -15969,7 +16073,7 @@ type SetPushTargetRequest struct {
 
 func (x *SetPushTargetRequest) Reset() {
 	*x = SetPushTargetRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[183]
+	mi := &file_carillon_v1_chat_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15981,7 +16085,7 @@ func (x *SetPushTargetRequest) String() string {
 func (*SetPushTargetRequest) ProtoMessage() {}
 
 func (x *SetPushTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[183]
+	mi := &file_carillon_v1_chat_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15994,7 +16098,7 @@ func (x *SetPushTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPushTargetRequest.ProtoReflect.Descriptor instead.
 func (*SetPushTargetRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *SetPushTargetRequest) GetDeviceId() string {
@@ -16121,7 +16225,7 @@ type Apns struct {
 
 func (x *Apns) Reset() {
 	*x = Apns{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[184]
+	mi := &file_carillon_v1_chat_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16133,7 +16237,7 @@ func (x *Apns) String() string {
 func (*Apns) ProtoMessage() {}
 
 func (x *Apns) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[184]
+	mi := &file_carillon_v1_chat_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16146,7 +16250,7 @@ func (x *Apns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apns.ProtoReflect.Descriptor instead.
 func (*Apns) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *Apns) GetToken() string {
@@ -16179,7 +16283,7 @@ type Fcm struct {
 
 func (x *Fcm) Reset() {
 	*x = Fcm{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[185]
+	mi := &file_carillon_v1_chat_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16191,7 +16295,7 @@ func (x *Fcm) String() string {
 func (*Fcm) ProtoMessage() {}
 
 func (x *Fcm) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[185]
+	mi := &file_carillon_v1_chat_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16204,7 +16308,7 @@ func (x *Fcm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fcm.ProtoReflect.Descriptor instead.
 func (*Fcm) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *Fcm) GetAddress() isFcm_Address {
@@ -16258,7 +16362,7 @@ type SetPushTargetResponse struct {
 
 func (x *SetPushTargetResponse) Reset() {
 	*x = SetPushTargetResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[186]
+	mi := &file_carillon_v1_chat_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16270,7 +16374,7 @@ func (x *SetPushTargetResponse) String() string {
 func (*SetPushTargetResponse) ProtoMessage() {}
 
 func (x *SetPushTargetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[186]
+	mi := &file_carillon_v1_chat_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16283,7 +16387,7 @@ func (x *SetPushTargetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPushTargetResponse.ProtoReflect.Descriptor instead.
 func (*SetPushTargetResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{187}
 }
 
 // The push target of a device. No call returns its token, URL or keys.
@@ -16303,7 +16407,7 @@ type PushTarget struct {
 
 func (x *PushTarget) Reset() {
 	*x = PushTarget{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[187]
+	mi := &file_carillon_v1_chat_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16315,7 +16419,7 @@ func (x *PushTarget) String() string {
 func (*PushTarget) ProtoMessage() {}
 
 func (x *PushTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[187]
+	mi := &file_carillon_v1_chat_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16328,7 +16432,7 @@ func (x *PushTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushTarget.ProtoReflect.Descriptor instead.
 func (*PushTarget) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{187}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *PushTarget) GetTransport() PushTransport {
@@ -16376,7 +16480,7 @@ type PushResult struct {
 
 func (x *PushResult) Reset() {
 	*x = PushResult{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[188]
+	mi := &file_carillon_v1_chat_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16388,7 +16492,7 @@ func (x *PushResult) String() string {
 func (*PushResult) ProtoMessage() {}
 
 func (x *PushResult) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[188]
+	mi := &file_carillon_v1_chat_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16401,7 +16505,7 @@ func (x *PushResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushResult.ProtoReflect.Descriptor instead.
 func (*PushResult) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *PushResult) GetOutcome() PushResult_Outcome {
@@ -16444,7 +16548,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[189]
+	mi := &file_carillon_v1_chat_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16456,7 +16560,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[189]
+	mi := &file_carillon_v1_chat_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16469,7 +16573,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *Activity) GetActive() bool {
@@ -16522,7 +16626,7 @@ type Notification struct {
 
 func (x *Notification) Reset() {
 	*x = Notification{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[190]
+	mi := &file_carillon_v1_chat_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16534,7 +16638,7 @@ func (x *Notification) String() string {
 func (*Notification) ProtoMessage() {}
 
 func (x *Notification) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[190]
+	mi := &file_carillon_v1_chat_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16547,7 +16651,7 @@ func (x *Notification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notification.ProtoReflect.Descriptor instead.
 func (*Notification) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *Notification) GetKind() Notification_Kind {
@@ -16687,7 +16791,7 @@ type NotificationCreated struct {
 
 func (x *NotificationCreated) Reset() {
 	*x = NotificationCreated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[191]
+	mi := &file_carillon_v1_chat_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16699,7 +16803,7 @@ func (x *NotificationCreated) String() string {
 func (*NotificationCreated) ProtoMessage() {}
 
 func (x *NotificationCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[191]
+	mi := &file_carillon_v1_chat_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16712,7 +16816,7 @@ func (x *NotificationCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotificationCreated.ProtoReflect.Descriptor instead.
 func (*NotificationCreated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *NotificationCreated) GetUserId() string {
@@ -16781,7 +16885,7 @@ type GetPresenceRequest struct {
 
 func (x *GetPresenceRequest) Reset() {
 	*x = GetPresenceRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[192]
+	mi := &file_carillon_v1_chat_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16793,7 +16897,7 @@ func (x *GetPresenceRequest) String() string {
 func (*GetPresenceRequest) ProtoMessage() {}
 
 func (x *GetPresenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[192]
+	mi := &file_carillon_v1_chat_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16806,7 +16910,7 @@ func (x *GetPresenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPresenceRequest.ProtoReflect.Descriptor instead.
 func (*GetPresenceRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{192}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *GetPresenceRequest) GetUserIds() []string {
@@ -16826,7 +16930,7 @@ type GetPresenceResponse struct {
 
 func (x *GetPresenceResponse) Reset() {
 	*x = GetPresenceResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[193]
+	mi := &file_carillon_v1_chat_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16838,7 +16942,7 @@ func (x *GetPresenceResponse) String() string {
 func (*GetPresenceResponse) ProtoMessage() {}
 
 func (x *GetPresenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[193]
+	mi := &file_carillon_v1_chat_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16851,7 +16955,7 @@ func (x *GetPresenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPresenceResponse.ProtoReflect.Descriptor instead.
 func (*GetPresenceResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{193}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *GetPresenceResponse) GetPresences() []*Presence {
@@ -16881,7 +16985,7 @@ type Presence struct {
 
 func (x *Presence) Reset() {
 	*x = Presence{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[194]
+	mi := &file_carillon_v1_chat_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16893,7 +16997,7 @@ func (x *Presence) String() string {
 func (*Presence) ProtoMessage() {}
 
 func (x *Presence) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[194]
+	mi := &file_carillon_v1_chat_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16906,7 +17010,7 @@ func (x *Presence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Presence.ProtoReflect.Descriptor instead.
 func (*Presence) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{194}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *Presence) GetUserId() string {
@@ -16954,7 +17058,7 @@ type UpdateProfileRequest struct {
 
 func (x *UpdateProfileRequest) Reset() {
 	*x = UpdateProfileRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[195]
+	mi := &file_carillon_v1_chat_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16966,7 +17070,7 @@ func (x *UpdateProfileRequest) String() string {
 func (*UpdateProfileRequest) ProtoMessage() {}
 
 func (x *UpdateProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[195]
+	mi := &file_carillon_v1_chat_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16979,7 +17083,7 @@ func (x *UpdateProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProfileRequest.ProtoReflect.Descriptor instead.
 func (*UpdateProfileRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{195}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *UpdateProfileRequest) GetUpdate() *ProfileUpdate {
@@ -16999,7 +17103,7 @@ type UpdateProfileResponse struct {
 
 func (x *UpdateProfileResponse) Reset() {
 	*x = UpdateProfileResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[196]
+	mi := &file_carillon_v1_chat_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17011,7 +17115,7 @@ func (x *UpdateProfileResponse) String() string {
 func (*UpdateProfileResponse) ProtoMessage() {}
 
 func (x *UpdateProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[196]
+	mi := &file_carillon_v1_chat_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17024,7 +17128,7 @@ func (x *UpdateProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProfileResponse.ProtoReflect.Descriptor instead.
 func (*UpdateProfileResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{196}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *UpdateProfileResponse) GetProfile() *Profile {
@@ -17044,7 +17148,7 @@ type GetProfilesRequest struct {
 
 func (x *GetProfilesRequest) Reset() {
 	*x = GetProfilesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[197]
+	mi := &file_carillon_v1_chat_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17056,7 +17160,7 @@ func (x *GetProfilesRequest) String() string {
 func (*GetProfilesRequest) ProtoMessage() {}
 
 func (x *GetProfilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[197]
+	mi := &file_carillon_v1_chat_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17069,7 +17173,7 @@ func (x *GetProfilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfilesRequest.ProtoReflect.Descriptor instead.
 func (*GetProfilesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{197}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *GetProfilesRequest) GetUserIds() []string {
@@ -17089,7 +17193,7 @@ type GetProfilesResponse struct {
 
 func (x *GetProfilesResponse) Reset() {
 	*x = GetProfilesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[198]
+	mi := &file_carillon_v1_chat_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17101,7 +17205,7 @@ func (x *GetProfilesResponse) String() string {
 func (*GetProfilesResponse) ProtoMessage() {}
 
 func (x *GetProfilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[198]
+	mi := &file_carillon_v1_chat_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17114,7 +17218,7 @@ func (x *GetProfilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfilesResponse.ProtoReflect.Descriptor instead.
 func (*GetProfilesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{198}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *GetProfilesResponse) GetProfiles() []*Profile {
@@ -17143,7 +17247,7 @@ type SearchProfilesRequest struct {
 
 func (x *SearchProfilesRequest) Reset() {
 	*x = SearchProfilesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[199]
+	mi := &file_carillon_v1_chat_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17155,7 +17259,7 @@ func (x *SearchProfilesRequest) String() string {
 func (*SearchProfilesRequest) ProtoMessage() {}
 
 func (x *SearchProfilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[199]
+	mi := &file_carillon_v1_chat_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17168,7 +17272,7 @@ func (x *SearchProfilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchProfilesRequest.ProtoReflect.Descriptor instead.
 func (*SearchProfilesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{199}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *SearchProfilesRequest) GetQuery() string {
@@ -17205,7 +17309,7 @@ type SearchProfilesResponse struct {
 
 func (x *SearchProfilesResponse) Reset() {
 	*x = SearchProfilesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[200]
+	mi := &file_carillon_v1_chat_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17217,7 +17321,7 @@ func (x *SearchProfilesResponse) String() string {
 func (*SearchProfilesResponse) ProtoMessage() {}
 
 func (x *SearchProfilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[200]
+	mi := &file_carillon_v1_chat_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17230,7 +17334,7 @@ func (x *SearchProfilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchProfilesResponse.ProtoReflect.Descriptor instead.
 func (*SearchProfilesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{200}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *SearchProfilesResponse) GetProfiles() []*Profile {
@@ -17270,7 +17374,7 @@ type Profile struct {
 
 func (x *Profile) Reset() {
 	*x = Profile{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[201]
+	mi := &file_carillon_v1_chat_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17282,7 +17386,7 @@ func (x *Profile) String() string {
 func (*Profile) ProtoMessage() {}
 
 func (x *Profile) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[201]
+	mi := &file_carillon_v1_chat_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17295,7 +17399,7 @@ func (x *Profile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Profile.ProtoReflect.Descriptor instead.
 func (*Profile) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{201}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *Profile) GetUserId() string {
@@ -17367,7 +17471,7 @@ type ProfileUpdate struct {
 
 func (x *ProfileUpdate) Reset() {
 	*x = ProfileUpdate{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[202]
+	mi := &file_carillon_v1_chat_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17379,7 +17483,7 @@ func (x *ProfileUpdate) String() string {
 func (*ProfileUpdate) ProtoMessage() {}
 
 func (x *ProfileUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[202]
+	mi := &file_carillon_v1_chat_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17392,7 +17496,7 @@ func (x *ProfileUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileUpdate.ProtoReflect.Descriptor instead.
 func (*ProfileUpdate) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{202}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *ProfileUpdate) GetName() string {
@@ -17436,7 +17540,7 @@ type UserStatus struct {
 
 func (x *UserStatus) Reset() {
 	*x = UserStatus{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[203]
+	mi := &file_carillon_v1_chat_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17448,7 +17552,7 @@ func (x *UserStatus) String() string {
 func (*UserStatus) ProtoMessage() {}
 
 func (x *UserStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[203]
+	mi := &file_carillon_v1_chat_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17461,7 +17565,7 @@ func (x *UserStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserStatus.ProtoReflect.Descriptor instead.
 func (*UserStatus) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{203}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *UserStatus) GetText() string {
@@ -17492,7 +17596,7 @@ type QuietHours struct {
 
 func (x *QuietHours) Reset() {
 	*x = QuietHours{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[204]
+	mi := &file_carillon_v1_chat_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17504,7 +17608,7 @@ func (x *QuietHours) String() string {
 func (*QuietHours) ProtoMessage() {}
 
 func (x *QuietHours) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[204]
+	mi := &file_carillon_v1_chat_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17517,7 +17621,7 @@ func (x *QuietHours) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuietHours.ProtoReflect.Descriptor instead.
 func (*QuietHours) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{204}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *QuietHours) GetFromMinute() uint32 {
@@ -17564,7 +17668,7 @@ type UserSettings struct {
 
 func (x *UserSettings) Reset() {
 	*x = UserSettings{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[205]
+	mi := &file_carillon_v1_chat_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17576,7 +17680,7 @@ func (x *UserSettings) String() string {
 func (*UserSettings) ProtoMessage() {}
 
 func (x *UserSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[205]
+	mi := &file_carillon_v1_chat_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17589,7 +17693,7 @@ func (x *UserSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserSettings.ProtoReflect.Descriptor instead.
 func (*UserSettings) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{205}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *UserSettings) GetCanMessage() Who {
@@ -17656,7 +17760,7 @@ type GetSettingsRequest struct {
 
 func (x *GetSettingsRequest) Reset() {
 	*x = GetSettingsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[206]
+	mi := &file_carillon_v1_chat_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17668,7 +17772,7 @@ func (x *GetSettingsRequest) String() string {
 func (*GetSettingsRequest) ProtoMessage() {}
 
 func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[206]
+	mi := &file_carillon_v1_chat_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17681,7 +17785,7 @@ func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsRequest.ProtoReflect.Descriptor instead.
 func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{206}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{207}
 }
 
 type GetSettingsResponse struct {
@@ -17694,7 +17798,7 @@ type GetSettingsResponse struct {
 
 func (x *GetSettingsResponse) Reset() {
 	*x = GetSettingsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[207]
+	mi := &file_carillon_v1_chat_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17706,7 +17810,7 @@ func (x *GetSettingsResponse) String() string {
 func (*GetSettingsResponse) ProtoMessage() {}
 
 func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[207]
+	mi := &file_carillon_v1_chat_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17719,7 +17823,7 @@ func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsResponse.ProtoReflect.Descriptor instead.
 func (*GetSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{207}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *GetSettingsResponse) GetSettings() *UserSettings {
@@ -17739,7 +17843,7 @@ type UpdateSettingsRequest struct {
 
 func (x *UpdateSettingsRequest) Reset() {
 	*x = UpdateSettingsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[208]
+	mi := &file_carillon_v1_chat_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17751,7 +17855,7 @@ func (x *UpdateSettingsRequest) String() string {
 func (*UpdateSettingsRequest) ProtoMessage() {}
 
 func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[208]
+	mi := &file_carillon_v1_chat_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17764,7 +17868,7 @@ func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsRequest.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{208}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *UpdateSettingsRequest) GetUpdate() *UserSettings {
@@ -17784,7 +17888,7 @@ type UpdateSettingsResponse struct {
 
 func (x *UpdateSettingsResponse) Reset() {
 	*x = UpdateSettingsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[209]
+	mi := &file_carillon_v1_chat_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17796,7 +17900,7 @@ func (x *UpdateSettingsResponse) String() string {
 func (*UpdateSettingsResponse) ProtoMessage() {}
 
 func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[209]
+	mi := &file_carillon_v1_chat_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17809,7 +17913,7 @@ func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsResponse.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{209}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *UpdateSettingsResponse) GetSettings() *UserSettings {
@@ -17839,7 +17943,7 @@ type JoinConversationRequest struct {
 
 func (x *JoinConversationRequest) Reset() {
 	*x = JoinConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	mi := &file_carillon_v1_chat_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17851,7 +17955,7 @@ func (x *JoinConversationRequest) String() string {
 func (*JoinConversationRequest) ProtoMessage() {}
 
 func (x *JoinConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	mi := &file_carillon_v1_chat_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17864,7 +17968,7 @@ func (x *JoinConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinConversationRequest.ProtoReflect.Descriptor instead.
 func (*JoinConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{210}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *JoinConversationRequest) GetConversationId() string {
@@ -17898,7 +18002,7 @@ type JoinConversationResponse struct {
 
 func (x *JoinConversationResponse) Reset() {
 	*x = JoinConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	mi := &file_carillon_v1_chat_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17910,7 +18014,7 @@ func (x *JoinConversationResponse) String() string {
 func (*JoinConversationResponse) ProtoMessage() {}
 
 func (x *JoinConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	mi := &file_carillon_v1_chat_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17923,7 +18027,7 @@ func (x *JoinConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinConversationResponse.ProtoReflect.Descriptor instead.
 func (*JoinConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{211}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{212}
 }
 
 func (x *JoinConversationResponse) GetConversation() *Conversation {
@@ -17949,7 +18053,7 @@ type ListBansRequest struct {
 
 func (x *ListBansRequest) Reset() {
 	*x = ListBansRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	mi := &file_carillon_v1_chat_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17961,7 +18065,7 @@ func (x *ListBansRequest) String() string {
 func (*ListBansRequest) ProtoMessage() {}
 
 func (x *ListBansRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	mi := &file_carillon_v1_chat_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17974,7 +18078,7 @@ func (x *ListBansRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBansRequest.ProtoReflect.Descriptor instead.
 func (*ListBansRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{212}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *ListBansRequest) GetConversationId() string {
@@ -18010,7 +18114,7 @@ type ListBansResponse struct {
 
 func (x *ListBansResponse) Reset() {
 	*x = ListBansResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[213]
+	mi := &file_carillon_v1_chat_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18022,7 +18126,7 @@ func (x *ListBansResponse) String() string {
 func (*ListBansResponse) ProtoMessage() {}
 
 func (x *ListBansResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[213]
+	mi := &file_carillon_v1_chat_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18035,7 +18139,7 @@ func (x *ListBansResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBansResponse.ProtoReflect.Descriptor instead.
 func (*ListBansResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{213}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *ListBansResponse) GetBans() []*GroupBan {
@@ -18071,7 +18175,7 @@ type GroupBan struct {
 
 func (x *GroupBan) Reset() {
 	*x = GroupBan{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[214]
+	mi := &file_carillon_v1_chat_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18083,7 +18187,7 @@ func (x *GroupBan) String() string {
 func (*GroupBan) ProtoMessage() {}
 
 func (x *GroupBan) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[214]
+	mi := &file_carillon_v1_chat_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18096,7 +18200,7 @@ func (x *GroupBan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupBan.ProtoReflect.Descriptor instead.
 func (*GroupBan) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{214}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *GroupBan) GetUserId() string {
@@ -18143,7 +18247,7 @@ type ListJoinRequestsRequest struct {
 
 func (x *ListJoinRequestsRequest) Reset() {
 	*x = ListJoinRequestsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[215]
+	mi := &file_carillon_v1_chat_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18155,7 +18259,7 @@ func (x *ListJoinRequestsRequest) String() string {
 func (*ListJoinRequestsRequest) ProtoMessage() {}
 
 func (x *ListJoinRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[215]
+	mi := &file_carillon_v1_chat_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18168,7 +18272,7 @@ func (x *ListJoinRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ListJoinRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{215}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *ListJoinRequestsRequest) GetConversationId() string {
@@ -18204,7 +18308,7 @@ type ListJoinRequestsResponse struct {
 
 func (x *ListJoinRequestsResponse) Reset() {
 	*x = ListJoinRequestsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[216]
+	mi := &file_carillon_v1_chat_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18216,7 +18320,7 @@ func (x *ListJoinRequestsResponse) String() string {
 func (*ListJoinRequestsResponse) ProtoMessage() {}
 
 func (x *ListJoinRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[216]
+	mi := &file_carillon_v1_chat_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18229,7 +18333,7 @@ func (x *ListJoinRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinRequestsResponse.ProtoReflect.Descriptor instead.
 func (*ListJoinRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{216}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *ListJoinRequestsResponse) GetRequests() []*JoinRequest {
@@ -18261,7 +18365,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[217]
+	mi := &file_carillon_v1_chat_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18273,7 +18377,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[217]
+	mi := &file_carillon_v1_chat_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18286,7 +18390,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{217}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *JoinRequest) GetUserId() string {
@@ -18324,7 +18428,7 @@ type RejectJoinRequestsRequest struct {
 
 func (x *RejectJoinRequestsRequest) Reset() {
 	*x = RejectJoinRequestsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[218]
+	mi := &file_carillon_v1_chat_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18336,7 +18440,7 @@ func (x *RejectJoinRequestsRequest) String() string {
 func (*RejectJoinRequestsRequest) ProtoMessage() {}
 
 func (x *RejectJoinRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[218]
+	mi := &file_carillon_v1_chat_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18349,7 +18453,7 @@ func (x *RejectJoinRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectJoinRequestsRequest.ProtoReflect.Descriptor instead.
 func (*RejectJoinRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{218}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *RejectJoinRequestsRequest) GetConversationId() string {
@@ -18376,7 +18480,7 @@ type RejectJoinRequestsResponse struct {
 
 func (x *RejectJoinRequestsResponse) Reset() {
 	*x = RejectJoinRequestsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[219]
+	mi := &file_carillon_v1_chat_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18388,7 +18492,7 @@ func (x *RejectJoinRequestsResponse) String() string {
 func (*RejectJoinRequestsResponse) ProtoMessage() {}
 
 func (x *RejectJoinRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[219]
+	mi := &file_carillon_v1_chat_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18401,7 +18505,7 @@ func (x *RejectJoinRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectJoinRequestsResponse.ProtoReflect.Descriptor instead.
 func (*RejectJoinRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{219}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *RejectJoinRequestsResponse) GetRejectedIds() []string {
@@ -18426,7 +18530,7 @@ type ListInvitationsRequest struct {
 
 func (x *ListInvitationsRequest) Reset() {
 	*x = ListInvitationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[220]
+	mi := &file_carillon_v1_chat_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18438,7 +18542,7 @@ func (x *ListInvitationsRequest) String() string {
 func (*ListInvitationsRequest) ProtoMessage() {}
 
 func (x *ListInvitationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[220]
+	mi := &file_carillon_v1_chat_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18451,7 +18555,7 @@ func (x *ListInvitationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInvitationsRequest.ProtoReflect.Descriptor instead.
 func (*ListInvitationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{220}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *ListInvitationsRequest) GetConversationId() string {
@@ -18487,7 +18591,7 @@ type ListInvitationsResponse struct {
 
 func (x *ListInvitationsResponse) Reset() {
 	*x = ListInvitationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[221]
+	mi := &file_carillon_v1_chat_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18499,7 +18603,7 @@ func (x *ListInvitationsResponse) String() string {
 func (*ListInvitationsResponse) ProtoMessage() {}
 
 func (x *ListInvitationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[221]
+	mi := &file_carillon_v1_chat_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18512,7 +18616,7 @@ func (x *ListInvitationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInvitationsResponse.ProtoReflect.Descriptor instead.
 func (*ListInvitationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{221}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *ListInvitationsResponse) GetInvitations() []*Invitation {
@@ -18544,7 +18648,7 @@ type Invitation struct {
 
 func (x *Invitation) Reset() {
 	*x = Invitation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[222]
+	mi := &file_carillon_v1_chat_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18556,7 +18660,7 @@ func (x *Invitation) String() string {
 func (*Invitation) ProtoMessage() {}
 
 func (x *Invitation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[222]
+	mi := &file_carillon_v1_chat_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18569,7 +18673,7 @@ func (x *Invitation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Invitation.ProtoReflect.Descriptor instead.
 func (*Invitation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{222}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{223}
 }
 
 func (x *Invitation) GetUserId() string {
@@ -18603,7 +18707,7 @@ type CreateInviteCodeRequest struct {
 
 func (x *CreateInviteCodeRequest) Reset() {
 	*x = CreateInviteCodeRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[223]
+	mi := &file_carillon_v1_chat_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18615,7 +18719,7 @@ func (x *CreateInviteCodeRequest) String() string {
 func (*CreateInviteCodeRequest) ProtoMessage() {}
 
 func (x *CreateInviteCodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[223]
+	mi := &file_carillon_v1_chat_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18628,7 +18732,7 @@ func (x *CreateInviteCodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateInviteCodeRequest.ProtoReflect.Descriptor instead.
 func (*CreateInviteCodeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{223}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *CreateInviteCodeRequest) GetConversationId() string {
@@ -18648,7 +18752,7 @@ type CreateInviteCodeResponse struct {
 
 func (x *CreateInviteCodeResponse) Reset() {
 	*x = CreateInviteCodeResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[224]
+	mi := &file_carillon_v1_chat_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18660,7 +18764,7 @@ func (x *CreateInviteCodeResponse) String() string {
 func (*CreateInviteCodeResponse) ProtoMessage() {}
 
 func (x *CreateInviteCodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[224]
+	mi := &file_carillon_v1_chat_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18673,7 +18777,7 @@ func (x *CreateInviteCodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateInviteCodeResponse.ProtoReflect.Descriptor instead.
 func (*CreateInviteCodeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{224}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *CreateInviteCodeResponse) GetInviteCode() string {
@@ -18693,7 +18797,7 @@ type DeleteInviteCodeRequest struct {
 
 func (x *DeleteInviteCodeRequest) Reset() {
 	*x = DeleteInviteCodeRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[225]
+	mi := &file_carillon_v1_chat_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18705,7 +18809,7 @@ func (x *DeleteInviteCodeRequest) String() string {
 func (*DeleteInviteCodeRequest) ProtoMessage() {}
 
 func (x *DeleteInviteCodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[225]
+	mi := &file_carillon_v1_chat_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18718,7 +18822,7 @@ func (x *DeleteInviteCodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInviteCodeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInviteCodeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{225}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{226}
 }
 
 func (x *DeleteInviteCodeRequest) GetConversationId() string {
@@ -18736,7 +18840,7 @@ type DeleteInviteCodeResponse struct {
 
 func (x *DeleteInviteCodeResponse) Reset() {
 	*x = DeleteInviteCodeResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[226]
+	mi := &file_carillon_v1_chat_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18748,7 +18852,7 @@ func (x *DeleteInviteCodeResponse) String() string {
 func (*DeleteInviteCodeResponse) ProtoMessage() {}
 
 func (x *DeleteInviteCodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[226]
+	mi := &file_carillon_v1_chat_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18761,7 +18865,7 @@ func (x *DeleteInviteCodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInviteCodeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteInviteCodeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{226}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{227}
 }
 
 type AssignSupportConversationRequest struct {
@@ -18778,7 +18882,7 @@ type AssignSupportConversationRequest struct {
 
 func (x *AssignSupportConversationRequest) Reset() {
 	*x = AssignSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[227]
+	mi := &file_carillon_v1_chat_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18790,7 +18894,7 @@ func (x *AssignSupportConversationRequest) String() string {
 func (*AssignSupportConversationRequest) ProtoMessage() {}
 
 func (x *AssignSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[227]
+	mi := &file_carillon_v1_chat_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18803,7 +18907,7 @@ func (x *AssignSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*AssignSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{227}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *AssignSupportConversationRequest) GetConversationId() string {
@@ -18830,7 +18934,7 @@ type AssignSupportConversationResponse struct {
 
 func (x *AssignSupportConversationResponse) Reset() {
 	*x = AssignSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[228]
+	mi := &file_carillon_v1_chat_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18842,7 +18946,7 @@ func (x *AssignSupportConversationResponse) String() string {
 func (*AssignSupportConversationResponse) ProtoMessage() {}
 
 func (x *AssignSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[228]
+	mi := &file_carillon_v1_chat_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18855,7 +18959,7 @@ func (x *AssignSupportConversationResponse) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use AssignSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*AssignSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{228}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *AssignSupportConversationResponse) GetSupport() *SupportStatus {
@@ -18875,7 +18979,7 @@ type CloseSupportConversationRequest struct {
 
 func (x *CloseSupportConversationRequest) Reset() {
 	*x = CloseSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[229]
+	mi := &file_carillon_v1_chat_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18887,7 +18991,7 @@ func (x *CloseSupportConversationRequest) String() string {
 func (*CloseSupportConversationRequest) ProtoMessage() {}
 
 func (x *CloseSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[229]
+	mi := &file_carillon_v1_chat_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18900,7 +19004,7 @@ func (x *CloseSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*CloseSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{229}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{230}
 }
 
 func (x *CloseSupportConversationRequest) GetConversationId() string {
@@ -18920,7 +19024,7 @@ type CloseSupportConversationResponse struct {
 
 func (x *CloseSupportConversationResponse) Reset() {
 	*x = CloseSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[230]
+	mi := &file_carillon_v1_chat_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18932,7 +19036,7 @@ func (x *CloseSupportConversationResponse) String() string {
 func (*CloseSupportConversationResponse) ProtoMessage() {}
 
 func (x *CloseSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[230]
+	mi := &file_carillon_v1_chat_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18945,7 +19049,7 @@ func (x *CloseSupportConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*CloseSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{230}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *CloseSupportConversationResponse) GetSupport() *SupportStatus {
@@ -18971,7 +19075,7 @@ type RateSupportConversationRequest struct {
 
 func (x *RateSupportConversationRequest) Reset() {
 	*x = RateSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[231]
+	mi := &file_carillon_v1_chat_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18983,7 +19087,7 @@ func (x *RateSupportConversationRequest) String() string {
 func (*RateSupportConversationRequest) ProtoMessage() {}
 
 func (x *RateSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[231]
+	mi := &file_carillon_v1_chat_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18996,7 +19100,7 @@ func (x *RateSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*RateSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{231}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *RateSupportConversationRequest) GetConversationId() string {
@@ -19030,7 +19134,7 @@ type RateSupportConversationResponse struct {
 
 func (x *RateSupportConversationResponse) Reset() {
 	*x = RateSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[232]
+	mi := &file_carillon_v1_chat_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19042,7 +19146,7 @@ func (x *RateSupportConversationResponse) String() string {
 func (*RateSupportConversationResponse) ProtoMessage() {}
 
 func (x *RateSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[232]
+	mi := &file_carillon_v1_chat_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19055,7 +19159,7 @@ func (x *RateSupportConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*RateSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{232}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *RateSupportConversationResponse) GetSupport() *SupportStatus {
@@ -19082,7 +19186,7 @@ type ListSupportConversationsRequest struct {
 
 func (x *ListSupportConversationsRequest) Reset() {
 	*x = ListSupportConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[233]
+	mi := &file_carillon_v1_chat_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19094,7 +19198,7 @@ func (x *ListSupportConversationsRequest) String() string {
 func (*ListSupportConversationsRequest) ProtoMessage() {}
 
 func (x *ListSupportConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[233]
+	mi := &file_carillon_v1_chat_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19107,7 +19211,7 @@ func (x *ListSupportConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSupportConversationsRequest.ProtoReflect.Descriptor instead.
 func (*ListSupportConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{233}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *ListSupportConversationsRequest) GetTeamId() string {
@@ -19150,7 +19254,7 @@ type ListSupportConversationsResponse struct {
 
 func (x *ListSupportConversationsResponse) Reset() {
 	*x = ListSupportConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[234]
+	mi := &file_carillon_v1_chat_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19162,7 +19266,7 @@ func (x *ListSupportConversationsResponse) String() string {
 func (*ListSupportConversationsResponse) ProtoMessage() {}
 
 func (x *ListSupportConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[234]
+	mi := &file_carillon_v1_chat_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19175,7 +19279,7 @@ func (x *ListSupportConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSupportConversationsResponse.ProtoReflect.Descriptor instead.
 func (*ListSupportConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{234}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *ListSupportConversationsResponse) GetConversations() []*SupportConversation {
@@ -19207,7 +19311,7 @@ type SupportConversation struct {
 
 func (x *SupportConversation) Reset() {
 	*x = SupportConversation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[235]
+	mi := &file_carillon_v1_chat_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19219,7 +19323,7 @@ func (x *SupportConversation) String() string {
 func (*SupportConversation) ProtoMessage() {}
 
 func (x *SupportConversation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[235]
+	mi := &file_carillon_v1_chat_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19232,7 +19336,7 @@ func (x *SupportConversation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportConversation.ProtoReflect.Descriptor instead.
 func (*SupportConversation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{235}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *SupportConversation) GetCustomerId() string {
@@ -19263,8 +19367,8 @@ type ListFeedRequest struct {
 	// `next_page_token` of the previous page; empty for the first page (INVALID_ARGUMENT, reason
 	// INVALID_PAGE_TOKEN).
 	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Includes the messages in the caller's inbox and those of other large groups: a home timeline.
-	// The same for all pages.
+	// Includes the messages in the caller's inbox, without replies in threads, and those of other large
+	// groups: a home timeline. The same for all pages.
 	WithInbox bool `protobuf:"varint,3,opt,name=with_inbox,json=withInbox,proto3" json:"with_inbox,omitempty"`
 	// The `digests` of up to 500 messages that the client has, one after another. The page leaves out
 	// those that have not changed, and names them in `known_runs`. At most 3,000 bytes
@@ -19276,7 +19380,7 @@ type ListFeedRequest struct {
 
 func (x *ListFeedRequest) Reset() {
 	*x = ListFeedRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[236]
+	mi := &file_carillon_v1_chat_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19288,7 +19392,7 @@ func (x *ListFeedRequest) String() string {
 func (*ListFeedRequest) ProtoMessage() {}
 
 func (x *ListFeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[236]
+	mi := &file_carillon_v1_chat_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19301,7 +19405,7 @@ func (x *ListFeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeedRequest.ProtoReflect.Descriptor instead.
 func (*ListFeedRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{236}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *ListFeedRequest) GetPageSize() uint32 {
@@ -19356,7 +19460,7 @@ type ListFeedResponse struct {
 
 func (x *ListFeedResponse) Reset() {
 	*x = ListFeedResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[237]
+	mi := &file_carillon_v1_chat_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19368,7 +19472,7 @@ func (x *ListFeedResponse) String() string {
 func (*ListFeedResponse) ProtoMessage() {}
 
 func (x *ListFeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[237]
+	mi := &file_carillon_v1_chat_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19381,7 +19485,7 @@ func (x *ListFeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeedResponse.ProtoReflect.Descriptor instead.
 func (*ListFeedResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{237}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *ListFeedResponse) GetMessages() []*Message {
@@ -19427,7 +19531,7 @@ type KnownRun struct {
 
 func (x *KnownRun) Reset() {
 	*x = KnownRun{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[238]
+	mi := &file_carillon_v1_chat_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19439,7 +19543,7 @@ func (x *KnownRun) String() string {
 func (*KnownRun) ProtoMessage() {}
 
 func (x *KnownRun) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[238]
+	mi := &file_carillon_v1_chat_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19452,7 +19556,7 @@ func (x *KnownRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownRun.ProtoReflect.Descriptor instead.
 func (*KnownRun) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{238}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *KnownRun) GetPageIndex() uint32 {
@@ -19501,7 +19605,7 @@ type Author struct {
 
 func (x *Author) Reset() {
 	*x = Author{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[239]
+	mi := &file_carillon_v1_chat_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19513,7 +19617,7 @@ func (x *Author) String() string {
 func (*Author) ProtoMessage() {}
 
 func (x *Author) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[239]
+	mi := &file_carillon_v1_chat_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19526,7 +19630,7 @@ func (x *Author) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Author.ProtoReflect.Descriptor instead.
 func (*Author) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{239}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *Author) GetUserId() string {
@@ -19595,7 +19699,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[240]
+	mi := &file_carillon_v1_chat_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19607,7 +19711,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[240]
+	mi := &file_carillon_v1_chat_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19620,7 +19724,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{240}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *FollowRequest) GetUserId() string {
@@ -19640,7 +19744,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[241]
+	mi := &file_carillon_v1_chat_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19652,7 +19756,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[241]
+	mi := &file_carillon_v1_chat_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19665,7 +19769,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{241}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *FollowResponse) GetAuthor() *Author {
@@ -19685,7 +19789,7 @@ type UnfollowRequest struct {
 
 func (x *UnfollowRequest) Reset() {
 	*x = UnfollowRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[242]
+	mi := &file_carillon_v1_chat_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19697,7 +19801,7 @@ func (x *UnfollowRequest) String() string {
 func (*UnfollowRequest) ProtoMessage() {}
 
 func (x *UnfollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[242]
+	mi := &file_carillon_v1_chat_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19710,7 +19814,7 @@ func (x *UnfollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfollowRequest.ProtoReflect.Descriptor instead.
 func (*UnfollowRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{242}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *UnfollowRequest) GetUserId() string {
@@ -19730,7 +19834,7 @@ type UnfollowResponse struct {
 
 func (x *UnfollowResponse) Reset() {
 	*x = UnfollowResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[243]
+	mi := &file_carillon_v1_chat_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19742,7 +19846,7 @@ func (x *UnfollowResponse) String() string {
 func (*UnfollowResponse) ProtoMessage() {}
 
 func (x *UnfollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[243]
+	mi := &file_carillon_v1_chat_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19755,7 +19859,7 @@ func (x *UnfollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfollowResponse.ProtoReflect.Descriptor instead.
 func (*UnfollowResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{243}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *UnfollowResponse) GetAuthor() *Author {
@@ -19776,7 +19880,7 @@ type AddFollowersRequest struct {
 
 func (x *AddFollowersRequest) Reset() {
 	*x = AddFollowersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[244]
+	mi := &file_carillon_v1_chat_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19788,7 +19892,7 @@ func (x *AddFollowersRequest) String() string {
 func (*AddFollowersRequest) ProtoMessage() {}
 
 func (x *AddFollowersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[244]
+	mi := &file_carillon_v1_chat_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19801,7 +19905,7 @@ func (x *AddFollowersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddFollowersRequest.ProtoReflect.Descriptor instead.
 func (*AddFollowersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{244}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{245}
 }
 
 func (x *AddFollowersRequest) GetUserIds() []string {
@@ -19821,7 +19925,7 @@ type AddFollowersResponse struct {
 
 func (x *AddFollowersResponse) Reset() {
 	*x = AddFollowersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[245]
+	mi := &file_carillon_v1_chat_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19833,7 +19937,7 @@ func (x *AddFollowersResponse) String() string {
 func (*AddFollowersResponse) ProtoMessage() {}
 
 func (x *AddFollowersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[245]
+	mi := &file_carillon_v1_chat_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19846,7 +19950,7 @@ func (x *AddFollowersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddFollowersResponse.ProtoReflect.Descriptor instead.
 func (*AddFollowersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{245}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *AddFollowersResponse) GetAddedIds() []string {
@@ -19867,7 +19971,7 @@ type RemoveFollowersRequest struct {
 
 func (x *RemoveFollowersRequest) Reset() {
 	*x = RemoveFollowersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[246]
+	mi := &file_carillon_v1_chat_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19879,7 +19983,7 @@ func (x *RemoveFollowersRequest) String() string {
 func (*RemoveFollowersRequest) ProtoMessage() {}
 
 func (x *RemoveFollowersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[246]
+	mi := &file_carillon_v1_chat_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19892,7 +19996,7 @@ func (x *RemoveFollowersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFollowersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFollowersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{246}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *RemoveFollowersRequest) GetUserIds() []string {
@@ -19912,7 +20016,7 @@ type RemoveFollowersResponse struct {
 
 func (x *RemoveFollowersResponse) Reset() {
 	*x = RemoveFollowersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[247]
+	mi := &file_carillon_v1_chat_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19924,7 +20028,7 @@ func (x *RemoveFollowersResponse) String() string {
 func (*RemoveFollowersResponse) ProtoMessage() {}
 
 func (x *RemoveFollowersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[247]
+	mi := &file_carillon_v1_chat_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19937,7 +20041,7 @@ func (x *RemoveFollowersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFollowersResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFollowersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{247}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *RemoveFollowersResponse) GetRemovedIds() []string {
@@ -19962,7 +20066,7 @@ type ListFollowersRequest struct {
 
 func (x *ListFollowersRequest) Reset() {
 	*x = ListFollowersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[248]
+	mi := &file_carillon_v1_chat_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19974,7 +20078,7 @@ func (x *ListFollowersRequest) String() string {
 func (*ListFollowersRequest) ProtoMessage() {}
 
 func (x *ListFollowersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[248]
+	mi := &file_carillon_v1_chat_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19987,7 +20091,7 @@ func (x *ListFollowersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowersRequest.ProtoReflect.Descriptor instead.
 func (*ListFollowersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{248}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *ListFollowersRequest) GetRequests() bool {
@@ -20024,7 +20128,7 @@ type ListFollowersResponse struct {
 
 func (x *ListFollowersResponse) Reset() {
 	*x = ListFollowersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[249]
+	mi := &file_carillon_v1_chat_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20036,7 +20140,7 @@ func (x *ListFollowersResponse) String() string {
 func (*ListFollowersResponse) ProtoMessage() {}
 
 func (x *ListFollowersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[249]
+	mi := &file_carillon_v1_chat_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20049,7 +20153,7 @@ func (x *ListFollowersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowersResponse.ProtoReflect.Descriptor instead.
 func (*ListFollowersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{249}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *ListFollowersResponse) GetUserIds() []string {
@@ -20081,7 +20185,7 @@ type ListFollowingRequest struct {
 
 func (x *ListFollowingRequest) Reset() {
 	*x = ListFollowingRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[250]
+	mi := &file_carillon_v1_chat_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20093,7 +20197,7 @@ func (x *ListFollowingRequest) String() string {
 func (*ListFollowingRequest) ProtoMessage() {}
 
 func (x *ListFollowingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[250]
+	mi := &file_carillon_v1_chat_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20106,7 +20210,7 @@ func (x *ListFollowingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowingRequest.ProtoReflect.Descriptor instead.
 func (*ListFollowingRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{250}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *ListFollowingRequest) GetRequests() bool {
@@ -20142,7 +20246,7 @@ type ListFollowingResponse struct {
 
 func (x *ListFollowingResponse) Reset() {
 	*x = ListFollowingResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[251]
+	mi := &file_carillon_v1_chat_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20154,7 +20258,7 @@ func (x *ListFollowingResponse) String() string {
 func (*ListFollowingResponse) ProtoMessage() {}
 
 func (x *ListFollowingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[251]
+	mi := &file_carillon_v1_chat_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20167,7 +20271,7 @@ func (x *ListFollowingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowingResponse.ProtoReflect.Descriptor instead.
 func (*ListFollowingResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{251}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *ListFollowingResponse) GetUserIds() []string {
@@ -20194,7 +20298,7 @@ type GetAuthorRequest struct {
 
 func (x *GetAuthorRequest) Reset() {
 	*x = GetAuthorRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[252]
+	mi := &file_carillon_v1_chat_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20206,7 +20310,7 @@ func (x *GetAuthorRequest) String() string {
 func (*GetAuthorRequest) ProtoMessage() {}
 
 func (x *GetAuthorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[252]
+	mi := &file_carillon_v1_chat_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20219,7 +20323,7 @@ func (x *GetAuthorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorRequest.ProtoReflect.Descriptor instead.
 func (*GetAuthorRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{252}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *GetAuthorRequest) GetUserId() string {
@@ -20239,7 +20343,7 @@ type GetAuthorResponse struct {
 
 func (x *GetAuthorResponse) Reset() {
 	*x = GetAuthorResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[253]
+	mi := &file_carillon_v1_chat_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20251,7 +20355,7 @@ func (x *GetAuthorResponse) String() string {
 func (*GetAuthorResponse) ProtoMessage() {}
 
 func (x *GetAuthorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[253]
+	mi := &file_carillon_v1_chat_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20264,7 +20368,7 @@ func (x *GetAuthorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorResponse.ProtoReflect.Descriptor instead.
 func (*GetAuthorResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{253}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *GetAuthorResponse) GetAuthor() *Author {
@@ -20295,7 +20399,7 @@ type ScheduleMessageRequest struct {
 
 func (x *ScheduleMessageRequest) Reset() {
 	*x = ScheduleMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[254]
+	mi := &file_carillon_v1_chat_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20307,7 +20411,7 @@ func (x *ScheduleMessageRequest) String() string {
 func (*ScheduleMessageRequest) ProtoMessage() {}
 
 func (x *ScheduleMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[254]
+	mi := &file_carillon_v1_chat_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20320,7 +20424,7 @@ func (x *ScheduleMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleMessageRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{254}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *ScheduleMessageRequest) GetConversationId() string {
@@ -20366,7 +20470,7 @@ type ScheduleMessageResponse struct {
 
 func (x *ScheduleMessageResponse) Reset() {
 	*x = ScheduleMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[255]
+	mi := &file_carillon_v1_chat_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20378,7 +20482,7 @@ func (x *ScheduleMessageResponse) String() string {
 func (*ScheduleMessageResponse) ProtoMessage() {}
 
 func (x *ScheduleMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[255]
+	mi := &file_carillon_v1_chat_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20391,7 +20495,7 @@ func (x *ScheduleMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleMessageResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{255}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{256}
 }
 
 type ListScheduledMessagesRequest struct {
@@ -20407,7 +20511,7 @@ type ListScheduledMessagesRequest struct {
 
 func (x *ListScheduledMessagesRequest) Reset() {
 	*x = ListScheduledMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[256]
+	mi := &file_carillon_v1_chat_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20419,7 +20523,7 @@ func (x *ListScheduledMessagesRequest) String() string {
 func (*ListScheduledMessagesRequest) ProtoMessage() {}
 
 func (x *ListScheduledMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[256]
+	mi := &file_carillon_v1_chat_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20432,7 +20536,7 @@ func (x *ListScheduledMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduledMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ListScheduledMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{256}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *ListScheduledMessagesRequest) GetPageSize() uint32 {
@@ -20461,7 +20565,7 @@ type ListScheduledMessagesResponse struct {
 
 func (x *ListScheduledMessagesResponse) Reset() {
 	*x = ListScheduledMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[257]
+	mi := &file_carillon_v1_chat_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20473,7 +20577,7 @@ func (x *ListScheduledMessagesResponse) String() string {
 func (*ListScheduledMessagesResponse) ProtoMessage() {}
 
 func (x *ListScheduledMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[257]
+	mi := &file_carillon_v1_chat_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20486,7 +20590,7 @@ func (x *ListScheduledMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduledMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ListScheduledMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{257}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *ListScheduledMessagesResponse) GetMessages() []*ScheduledMessage {
@@ -20524,7 +20628,7 @@ type ScheduledMessage struct {
 
 func (x *ScheduledMessage) Reset() {
 	*x = ScheduledMessage{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[258]
+	mi := &file_carillon_v1_chat_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20536,7 +20640,7 @@ func (x *ScheduledMessage) String() string {
 func (*ScheduledMessage) ProtoMessage() {}
 
 func (x *ScheduledMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[258]
+	mi := &file_carillon_v1_chat_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20549,7 +20653,7 @@ func (x *ScheduledMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledMessage.ProtoReflect.Descriptor instead.
 func (*ScheduledMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{258}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *ScheduledMessage) GetConversationId() string {
@@ -20604,7 +20708,7 @@ type CancelScheduledMessageRequest struct {
 
 func (x *CancelScheduledMessageRequest) Reset() {
 	*x = CancelScheduledMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[259]
+	mi := &file_carillon_v1_chat_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20616,7 +20720,7 @@ func (x *CancelScheduledMessageRequest) String() string {
 func (*CancelScheduledMessageRequest) ProtoMessage() {}
 
 func (x *CancelScheduledMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[259]
+	mi := &file_carillon_v1_chat_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20629,7 +20733,7 @@ func (x *CancelScheduledMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledMessageRequest.ProtoReflect.Descriptor instead.
 func (*CancelScheduledMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{259}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *CancelScheduledMessageRequest) GetClientMessageId() string {
@@ -20647,7 +20751,7 @@ type CancelScheduledMessageResponse struct {
 
 func (x *CancelScheduledMessageResponse) Reset() {
 	*x = CancelScheduledMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[260]
+	mi := &file_carillon_v1_chat_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20659,7 +20763,7 @@ func (x *CancelScheduledMessageResponse) String() string {
 func (*CancelScheduledMessageResponse) ProtoMessage() {}
 
 func (x *CancelScheduledMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[260]
+	mi := &file_carillon_v1_chat_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20672,7 +20776,7 @@ func (x *CancelScheduledMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledMessageResponse.ProtoReflect.Descriptor instead.
 func (*CancelScheduledMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{260}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{261}
 }
 
 type CreateUploadRequest struct {
@@ -20691,7 +20795,7 @@ type CreateUploadRequest struct {
 
 func (x *CreateUploadRequest) Reset() {
 	*x = CreateUploadRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[261]
+	mi := &file_carillon_v1_chat_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20703,7 +20807,7 @@ func (x *CreateUploadRequest) String() string {
 func (*CreateUploadRequest) ProtoMessage() {}
 
 func (x *CreateUploadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[261]
+	mi := &file_carillon_v1_chat_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20716,7 +20820,7 @@ func (x *CreateUploadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUploadRequest.ProtoReflect.Descriptor instead.
 func (*CreateUploadRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{261}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *CreateUploadRequest) GetMimeType() string {
@@ -20752,7 +20856,7 @@ type CreateUploadResponse struct {
 
 func (x *CreateUploadResponse) Reset() {
 	*x = CreateUploadResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[262]
+	mi := &file_carillon_v1_chat_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20764,7 +20868,7 @@ func (x *CreateUploadResponse) String() string {
 func (*CreateUploadResponse) ProtoMessage() {}
 
 func (x *CreateUploadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[262]
+	mi := &file_carillon_v1_chat_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20777,7 +20881,7 @@ func (x *CreateUploadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUploadResponse.ProtoReflect.Descriptor instead.
 func (*CreateUploadResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{262}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *CreateUploadResponse) GetUrl() string {
@@ -20826,7 +20930,7 @@ type GetMediaUrlsRequest struct {
 
 func (x *GetMediaUrlsRequest) Reset() {
 	*x = GetMediaUrlsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[263]
+	mi := &file_carillon_v1_chat_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20838,7 +20942,7 @@ func (x *GetMediaUrlsRequest) String() string {
 func (*GetMediaUrlsRequest) ProtoMessage() {}
 
 func (x *GetMediaUrlsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[263]
+	mi := &file_carillon_v1_chat_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20851,7 +20955,7 @@ func (x *GetMediaUrlsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaUrlsRequest.ProtoReflect.Descriptor instead.
 func (*GetMediaUrlsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{263}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *GetMediaUrlsRequest) GetUrls() []string {
@@ -20875,7 +20979,7 @@ type GetMediaUrlsResponse struct {
 
 func (x *GetMediaUrlsResponse) Reset() {
 	*x = GetMediaUrlsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[264]
+	mi := &file_carillon_v1_chat_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20887,7 +20991,7 @@ func (x *GetMediaUrlsResponse) String() string {
 func (*GetMediaUrlsResponse) ProtoMessage() {}
 
 func (x *GetMediaUrlsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[264]
+	mi := &file_carillon_v1_chat_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20900,7 +21004,7 @@ func (x *GetMediaUrlsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaUrlsResponse.ProtoReflect.Descriptor instead.
 func (*GetMediaUrlsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{264}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{265}
 }
 
 func (x *GetMediaUrlsResponse) GetUrls() []string {
@@ -20925,7 +21029,7 @@ type GetServerInfoRequest struct {
 
 func (x *GetServerInfoRequest) Reset() {
 	*x = GetServerInfoRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[265]
+	mi := &file_carillon_v1_chat_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20937,7 +21041,7 @@ func (x *GetServerInfoRequest) String() string {
 func (*GetServerInfoRequest) ProtoMessage() {}
 
 func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[265]
+	mi := &file_carillon_v1_chat_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20950,7 +21054,7 @@ func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoRequest.ProtoReflect.Descriptor instead.
 func (*GetServerInfoRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{265}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{266}
 }
 
 type GetServerInfoResponse struct {
@@ -20968,8 +21072,8 @@ type GetServerInfoResponse struct {
 	// The calls of Chat that need an API key, such as "AddMembers". With a token they fail
 	// (PERMISSION_DENIED, reason NOT_ALLOWED). Empty without the feature `closed_app`.
 	ReservedCalls []string `protobuf:"bytes,5,rep,name=reserved_calls,json=reservedCalls,proto3" json:"reserved_calls,omitempty"`
-	// The kinds of conversations that only an API key begins. Users can use those that exist. Empty
-	// without the feature `closed_app`.
+	// The kinds of conversations that only an API key begins. Users can use those that exist, but
+	// with CONVERSATION_KIND_THREAD they reply in no thread. Empty without the feature `closed_app`.
 	ReservedKinds []ConversationKind `protobuf:"varint,6,rep,packed,name=reserved_kinds,json=reservedKinds,proto3,enum=carillon.v1.ConversationKind" json:"reserved_kinds,omitempty"`
 	// The names of the attributes that only an API key sets, in any ASCII case. A user cannot edit a
 	// message that has one. Empty without the feature `reserved_attributes`.
@@ -20983,7 +21087,7 @@ type GetServerInfoResponse struct {
 
 func (x *GetServerInfoResponse) Reset() {
 	*x = GetServerInfoResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[266]
+	mi := &file_carillon_v1_chat_proto_msgTypes[267]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20995,7 +21099,7 @@ func (x *GetServerInfoResponse) String() string {
 func (*GetServerInfoResponse) ProtoMessage() {}
 
 func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[266]
+	mi := &file_carillon_v1_chat_proto_msgTypes[267]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21008,7 +21112,7 @@ func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoResponse.ProtoReflect.Descriptor instead.
 func (*GetServerInfoResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{266}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267}
 }
 
 func (x *GetServerInfoResponse) GetVersion() string {
@@ -21091,7 +21195,7 @@ type MethodPolicy struct {
 
 func (x *MethodPolicy) Reset() {
 	*x = MethodPolicy{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[267]
+	mi := &file_carillon_v1_chat_proto_msgTypes[268]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21103,7 +21207,7 @@ func (x *MethodPolicy) String() string {
 func (*MethodPolicy) ProtoMessage() {}
 
 func (x *MethodPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[267]
+	mi := &file_carillon_v1_chat_proto_msgTypes[268]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21116,7 +21220,7 @@ func (x *MethodPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MethodPolicy.ProtoReflect.Descriptor instead.
 func (*MethodPolicy) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{268}
 }
 
 func (x *MethodPolicy) GetAudit() MethodPolicy_AuditClass {
@@ -21299,7 +21403,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"0\n" +
 	"\x06Custom\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"\x83\t\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\xcb\t\n" +
 	"\rSystemMessage\x12<\n" +
 	"\acreated\x18\x01 \x01(\v2 .carillon.v1.ConversationCreatedH\x00R\acreated\x12@\n" +
 	"\rmembers_added\x18\x02 \x01(\v2\x19.carillon.v1.MembersAddedH\x00R\fmembersAdded\x12F\n" +
@@ -21316,7 +21420,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\atrimmed\x18\x10 \x01(\v2\x1c.carillon.v1.MessagesTrimmedH\x00R\atrimmed\x12F\n" +
 	"\x0fsupport_changed\x18\x11 \x01(\v2\x1b.carillon.v1.SupportChangedH\x00R\x0esupportChanged\x12F\n" +
 	"\x0fmembers_invited\x18\x12 \x01(\v2\x1b.carillon.v1.MembersInvitedH\x00R\x0emembersInvited\x12L\n" +
-	"\x11invitations_ended\x18\x13 \x01(\v2\x1d.carillon.v1.InvitationsEndedH\x00R\x10invitationsEnded\x12*\n" +
+	"\x11invitations_ended\x18\x13 \x01(\v2\x1d.carillon.v1.InvitationsEndedH\x00R\x10invitationsEnded\x12F\n" +
+	"\x0fusers_mentioned\x18\x14 \x01(\v2\x1b.carillon.v1.UsersMentionedH\x00R\x0eusersMentioned\x12*\n" +
 	"\x04size\x18\f \x01(\x0e2\x16.carillon.v1.GroupSizeR\x04sizeB\b\n" +
 	"\x06change\"c\n" +
 	"\x13ConversationCreated\x12\x19\n" +
@@ -21327,7 +21432,9 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\fMembersAdded\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\tR\aactorId\x12\x1d\n" +
 	"\n" +
-	"member_ids\x18\x02 \x03(\tR\tmemberIds\"l\n" +
+	"member_ids\x18\x02 \x03(\tR\tmemberIds\"+\n" +
+	"\x0eUsersMentioned\x12\x19\n" +
+	"\bactor_id\x18\x01 \x01(\tR\aactorId\"l\n" +
 	"\x0eMembersRemoved\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\tR\aactorId\x12\x1d\n" +
 	"\n" +
@@ -21471,7 +21578,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"block_mode\x18\x03 \x01(\x0e2\x16.carillon.v1.BlockModeR\tblockMode\x12\x1a\n" +
 	"\bnickname\x18\x04 \x01(\tR\bnickname\x12\x12\n" +
 	"\x04tags\x18\x05 \x03(\tR\x04tags\x12-\n" +
-	"\x13state_changed_at_ms\x18\x06 \x01(\x03R\x10stateChangedAtMs\"\x91\x04\n" +
+	"\x13state_changed_at_ms\x18\x06 \x01(\x03R\x10stateChangedAtMs\"\xb8\x04\n" +
 	"\x11ConversationState\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x19\n" +
 	"\bread_seq\x18\x02 \x01(\x04R\areadSeq\x12\x16\n" +
@@ -21488,7 +21595,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x06hidden\x18\f \x01(\bR\x06hidden\x12\x14\n" +
 	"\x05large\x18\r \x01(\bR\x05large\x12\x19\n" +
 	"\blast_seq\x18\x0e \x01(\x04R\alastSeq\x12\x18\n" +
-	"\ainvited\x18\x0f \x01(\bR\ainvited\"f\n" +
+	"\ainvited\x18\x0f \x01(\bR\ainvited\x12%\n" +
+	"\x0eunread_replies\x18\x10 \x01(\rR\runreadReplies\"f\n" +
 	"\x13NotificationSetting\x124\n" +
 	"\x05level\x18\x01 \x01(\x0e2\x1e.carillon.v1.NotificationLevelR\x05level\x12\x19\n" +
 	"\buntil_ms\x18\x02 \x01(\x03R\auntilMs\"a\n" +
@@ -22079,17 +22187,19 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\aprivate\x18\x03 \x01(\bR\aprivate\"E\n" +
 	"\x10MarkReadResponse\x12\x19\n" +
 	"\bread_seq\x18\x01 \x01(\x04R\areadSeq\x12\x16\n" +
-	"\x06unread\x18\x02 \x01(\rR\x06unread\"\xcd\x02\n" +
+	"\x06unread\x18\x02 \x01(\rR\x06unread\"\x9c\x03\n" +
 	"\x1eUpdateConversationStateRequest\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x1b\n" +
 	"\x06pinned\x18\x02 \x01(\bH\x00R\x06pinned\x88\x01\x01\x12\x1f\n" +
 	"\barchived\x18\x03 \x01(\bH\x01R\barchived\x88\x01\x01\x12(\n" +
 	"\rmarked_unread\x18\x04 \x01(\bH\x02R\fmarkedUnread\x88\x01\x01\x12F\n" +
 	"\rnotifications\x18\x05 \x01(\v2 .carillon.v1.NotificationSettingR\rnotifications\x12(\n" +
-	"\x05draft\x18\x06 \x01(\v2\x12.carillon.v1.DraftR\x05draftB\t\n" +
+	"\x05draft\x18\x06 \x01(\v2\x12.carillon.v1.DraftR\x05draft\x124\n" +
+	"\x14replaces_draft_at_ms\x18\a \x01(\x03H\x03R\x11replacesDraftAtMs\x88\x01\x01B\t\n" +
 	"\a_pinnedB\v\n" +
 	"\t_archivedB\x10\n" +
-	"\x0e_marked_unread\"W\n" +
+	"\x0e_marked_unreadB\x17\n" +
+	"\x15_replaces_draft_at_ms\"W\n" +
 	"\x1fUpdateConversationStateResponse\x124\n" +
 	"\x05state\x18\x01 \x01(\v2\x1e.carillon.v1.ConversationStateR\x05state\"\x82\x02\n" +
 	"\x19CreateConversationRequest\x12'\n" +
@@ -22668,11 +22778,12 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x17MEMBER_ROLE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12MEMBER_ROLE_MEMBER\x10\x01\x12\x15\n" +
 	"\x11MEMBER_ROLE_OWNER\x10\x02\x12\x15\n" +
-	"\x11MEMBER_ROLE_ADMIN\x10\x03*o\n" +
+	"\x11MEMBER_ROLE_ADMIN\x10\x03*\x8c\x01\n" +
 	"\x0fGroupPermission\x12 \n" +
 	"\x1cGROUP_PERMISSION_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19GROUP_PERMISSION_EVERYONE\x10\x01\x12\x1b\n" +
-	"\x17GROUP_PERMISSION_ADMINS\x10\x02*|\n" +
+	"\x17GROUP_PERMISSION_ADMINS\x10\x02\x12\x1b\n" +
+	"\x17GROUP_PERMISSION_NOBODY\x10\x03*|\n" +
 	"\x11HistoryVisibility\x12\"\n" +
 	"\x1eHISTORY_VISIBILITY_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cHISTORY_VISIBILITY_FROM_JOIN\x10\x01\x12!\n" +
@@ -22718,12 +22829,15 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x1bREVIEW_KIND_CONTACT_REQUEST\x10\x04\x12\x1c\n" +
 	"\x18REVIEW_KIND_JOIN_REQUEST\x10\x05\x12\x18\n" +
 	"\x14REVIEW_KIND_REACTION\x10\x06\x12\x1e\n" +
-	"\x1aREVIEW_KIND_SUPPORT_RATING\x10\a*\x9d\x01\n" +
+	"\x1aREVIEW_KIND_SUPPORT_RATING\x10\a*\x89\x02\n" +
 	"\x12ConversationFilter\x12#\n" +
 	"\x1fCONVERSATION_FILTER_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cCONVERSATION_FILTER_ARCHIVED\x10\x01\x12\x1b\n" +
 	"\x17CONVERSATION_FILTER_ALL\x10\x02\x12#\n" +
-	"\x1fCONVERSATION_FILTER_INVITATIONS\x10\x03*\xad\x01\n" +
+	"\x1fCONVERSATION_FILTER_INVITATIONS\x10\x03\x12\x1f\n" +
+	"\x1bCONVERSATION_FILTER_THREADS\x10\x04\x12'\n" +
+	"#CONVERSATION_FILTER_WITHOUT_THREADS\x10\x05\x12 \n" +
+	"\x1cCONVERSATION_FILTER_MENTIONS\x10\x06*\xad\x01\n" +
 	"\vSearchOrder\x12\x1c\n" +
 	"\x18SEARCH_ORDER_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13SEARCH_ORDER_NEWEST\x10\x01\x12\x1a\n" +
@@ -22853,7 +22967,7 @@ func file_carillon_v1_chat_proto_rawDescGZIP() []byte {
 }
 
 var file_carillon_v1_chat_proto_enumTypes = make([]protoimpl.EnumInfo, 30)
-var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 276)
+var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 277)
 var file_carillon_v1_chat_proto_goTypes = []any{
 	(ConversationKind)(0),                     // 0: carillon.v1.ConversationKind
 	(SupportState)(0),                         // 1: carillon.v1.SupportState
@@ -22906,267 +23020,268 @@ var file_carillon_v1_chat_proto_goTypes = []any{
 	(*SystemMessage)(nil),                     // 48: carillon.v1.SystemMessage
 	(*ConversationCreated)(nil),               // 49: carillon.v1.ConversationCreated
 	(*MembersAdded)(nil),                      // 50: carillon.v1.MembersAdded
-	(*MembersRemoved)(nil),                    // 51: carillon.v1.MembersRemoved
-	(*ConversationUpdated)(nil),               // 52: carillon.v1.ConversationUpdated
-	(*MemberRoleChanged)(nil),                 // 53: carillon.v1.MemberRoleChanged
-	(*MemberMuted)(nil),                       // 54: carillon.v1.MemberMuted
-	(*ConversationDeleted)(nil),               // 55: carillon.v1.ConversationDeleted
-	(*MessageDeleted)(nil),                    // 56: carillon.v1.MessageDeleted
-	(*MessageEdited)(nil),                     // 57: carillon.v1.MessageEdited
-	(*ContactRequested)(nil),                  // 58: carillon.v1.ContactRequested
-	(*ContactAccepted)(nil),                   // 59: carillon.v1.ContactAccepted
-	(*JoinRequested)(nil),                     // 60: carillon.v1.JoinRequested
-	(*MembersInvited)(nil),                    // 61: carillon.v1.MembersInvited
-	(*InvitationsEnded)(nil),                  // 62: carillon.v1.InvitationsEnded
-	(*SupportChanged)(nil),                    // 63: carillon.v1.SupportChanged
-	(*MessagesTrimmed)(nil),                   // 64: carillon.v1.MessagesTrimmed
-	(*ConversationUpdate)(nil),                // 65: carillon.v1.ConversationUpdate
-	(*Message)(nil),                           // 66: carillon.v1.Message
-	(*Deletion)(nil),                          // 67: carillon.v1.Deletion
-	(*Annotations)(nil),                       // 68: carillon.v1.Annotations
-	(*ThreadSummary)(nil),                     // 69: carillon.v1.ThreadSummary
-	(*Reaction)(nil),                          // 70: carillon.v1.Reaction
-	(*InboxEntry)(nil),                        // 71: carillon.v1.InboxEntry
-	(*Contact)(nil),                           // 72: carillon.v1.Contact
-	(*ConversationState)(nil),                 // 73: carillon.v1.ConversationState
-	(*NotificationSetting)(nil),               // 74: carillon.v1.NotificationSetting
-	(*Draft)(nil),                             // 75: carillon.v1.Draft
-	(*Conversation)(nil),                      // 76: carillon.v1.Conversation
-	(*SupportStatus)(nil),                     // 77: carillon.v1.SupportStatus
-	(*Member)(nil),                            // 78: carillon.v1.Member
-	(*WebhookBatch)(nil),                      // 79: carillon.v1.WebhookBatch
-	(*WebhookEvent)(nil),                      // 80: carillon.v1.WebhookEvent
-	(*WebhookTest)(nil),                       // 81: carillon.v1.WebhookTest
-	(*AnnotationChange)(nil),                  // 82: carillon.v1.AnnotationChange
-	(*ReadPosition)(nil),                      // 83: carillon.v1.ReadPosition
-	(*DevicePresence)(nil),                    // 84: carillon.v1.DevicePresence
-	(*MissedMessage)(nil),                     // 85: carillon.v1.MissedMessage
-	(*ReviewRequest)(nil),                     // 86: carillon.v1.ReviewRequest
-	(*ReviewText)(nil),                        // 87: carillon.v1.ReviewText
-	(*ReviewResponse)(nil),                    // 88: carillon.v1.ReviewResponse
-	(*ClientFrame)(nil),                       // 89: carillon.v1.ClientFrame
-	(*Watch)(nil),                             // 90: carillon.v1.Watch
-	(*Hello)(nil),                             // 91: carillon.v1.Hello
-	(*Expiry)(nil),                            // 92: carillon.v1.Expiry
-	(*CursorAck)(nil),                         // 93: carillon.v1.CursorAck
-	(*MarkReadAck)(nil),                       // 94: carillon.v1.MarkReadAck
-	(*Heartbeat)(nil),                         // 95: carillon.v1.Heartbeat
-	(*ServerFrame)(nil),                       // 96: carillon.v1.ServerFrame
-	(*FeedChanged)(nil),                       // 97: carillon.v1.FeedChanged
-	(*SupportQueueChanged)(nil),               // 98: carillon.v1.SupportQueueChanged
-	(*WatchAck)(nil),                          // 99: carillon.v1.WatchAck
-	(*MessagesUpdated)(nil),                   // 100: carillon.v1.MessagesUpdated
-	(*RoomMessagesSkipped)(nil),               // 101: carillon.v1.RoomMessagesSkipped
-	(*TimelineHead)(nil),                      // 102: carillon.v1.TimelineHead
-	(*EphemeralEvent)(nil),                    // 103: carillon.v1.EphemeralEvent
-	(*Typing)(nil),                            // 104: carillon.v1.Typing
-	(*Welcome)(nil),                           // 105: carillon.v1.Welcome
-	(*NodeAddress)(nil),                       // 106: carillon.v1.NodeAddress
-	(*RoundTrips)(nil),                        // 107: carillon.v1.RoundTrips
-	(*RoundTrip)(nil),                         // 108: carillon.v1.RoundTrip
-	(*Limits)(nil),                            // 109: carillon.v1.Limits
-	(*SendAck)(nil),                           // 110: carillon.v1.SendAck
-	(*HeartbeatAck)(nil),                      // 111: carillon.v1.HeartbeatAck
-	(*Resync)(nil),                            // 112: carillon.v1.Resync
-	(*Disconnect)(nil),                        // 113: carillon.v1.Disconnect
-	(*RequestError)(nil),                      // 114: carillon.v1.RequestError
-	(*SendMessageRequest)(nil),                // 115: carillon.v1.SendMessageRequest
-	(*SendMessageResponse)(nil),               // 116: carillon.v1.SendMessageResponse
-	(*PartialMessage)(nil),                    // 117: carillon.v1.PartialMessage
-	(*SendPartialMessageRequest)(nil),         // 118: carillon.v1.SendPartialMessageRequest
-	(*SendPartialMessageResponse)(nil),        // 119: carillon.v1.SendPartialMessageResponse
-	(*EditMessageRequest)(nil),                // 120: carillon.v1.EditMessageRequest
-	(*EditMessageResponse)(nil),               // 121: carillon.v1.EditMessageResponse
-	(*DeleteMessageRequest)(nil),              // 122: carillon.v1.DeleteMessageRequest
-	(*DeleteMessageResponse)(nil),             // 123: carillon.v1.DeleteMessageResponse
-	(*ListEditsRequest)(nil),                  // 124: carillon.v1.ListEditsRequest
-	(*ListEditsResponse)(nil),                 // 125: carillon.v1.ListEditsResponse
-	(*Edit)(nil),                              // 126: carillon.v1.Edit
-	(*AddReactionRequest)(nil),                // 127: carillon.v1.AddReactionRequest
-	(*AddReactionResponse)(nil),               // 128: carillon.v1.AddReactionResponse
-	(*DeleteReactionRequest)(nil),             // 129: carillon.v1.DeleteReactionRequest
-	(*DeleteReactionResponse)(nil),            // 130: carillon.v1.DeleteReactionResponse
-	(*ListReactionsRequest)(nil),              // 131: carillon.v1.ListReactionsRequest
-	(*ListReactionsResponse)(nil),             // 132: carillon.v1.ListReactionsResponse
-	(*ReactionUser)(nil),                      // 133: carillon.v1.ReactionUser
-	(*PinMessageRequest)(nil),                 // 134: carillon.v1.PinMessageRequest
-	(*PinMessageResponse)(nil),                // 135: carillon.v1.PinMessageResponse
-	(*UnpinMessageRequest)(nil),               // 136: carillon.v1.UnpinMessageRequest
-	(*UnpinMessageResponse)(nil),              // 137: carillon.v1.UnpinMessageResponse
-	(*ListPinsRequest)(nil),                   // 138: carillon.v1.ListPinsRequest
-	(*ListPinsResponse)(nil),                  // 139: carillon.v1.ListPinsResponse
-	(*Pin)(nil),                               // 140: carillon.v1.Pin
-	(*HideMessagesRequest)(nil),               // 141: carillon.v1.HideMessagesRequest
-	(*HideMessagesResponse)(nil),              // 142: carillon.v1.HideMessagesResponse
-	(*HideConversationRequest)(nil),           // 143: carillon.v1.HideConversationRequest
-	(*HideConversationResponse)(nil),          // 144: carillon.v1.HideConversationResponse
-	(*ListReceiptsRequest)(nil),               // 145: carillon.v1.ListReceiptsRequest
-	(*ListReceiptsResponse)(nil),              // 146: carillon.v1.ListReceiptsResponse
-	(*Receipt)(nil),                           // 147: carillon.v1.Receipt
-	(*ListMessagesRequest)(nil),               // 148: carillon.v1.ListMessagesRequest
-	(*Seqs)(nil),                              // 149: carillon.v1.Seqs
-	(*ListMessagesResponse)(nil),              // 150: carillon.v1.ListMessagesResponse
-	(*SyncRequest)(nil),                       // 151: carillon.v1.SyncRequest
-	(*SyncResponse)(nil),                      // 152: carillon.v1.SyncResponse
-	(*ListConversationsRequest)(nil),          // 153: carillon.v1.ListConversationsRequest
-	(*ConversationSummary)(nil),               // 154: carillon.v1.ConversationSummary
-	(*ListConversationsResponse)(nil),         // 155: carillon.v1.ListConversationsResponse
-	(*SearchConversationsRequest)(nil),        // 156: carillon.v1.SearchConversationsRequest
-	(*SearchConversationsResponse)(nil),       // 157: carillon.v1.SearchConversationsResponse
-	(*SearchPublicGroupsRequest)(nil),         // 158: carillon.v1.SearchPublicGroupsRequest
-	(*SearchPublicGroupsResponse)(nil),        // 159: carillon.v1.SearchPublicGroupsResponse
-	(*ConversationMatch)(nil),                 // 160: carillon.v1.ConversationMatch
-	(*SearchRequest)(nil),                     // 161: carillon.v1.SearchRequest
-	(*SearchFilter)(nil),                      // 162: carillon.v1.SearchFilter
-	(*SearchFilters)(nil),                     // 163: carillon.v1.SearchFilters
-	(*AttributeFilter)(nil),                   // 164: carillon.v1.AttributeFilter
-	(*AttributeRange)(nil),                    // 165: carillon.v1.AttributeRange
-	(*SentFilter)(nil),                        // 166: carillon.v1.SentFilter
-	(*SearchResponse)(nil),                    // 167: carillon.v1.SearchResponse
-	(*SearchHit)(nil),                         // 168: carillon.v1.SearchHit
-	(*TextRange)(nil),                         // 169: carillon.v1.TextRange
-	(*ConversationHits)(nil),                  // 170: carillon.v1.ConversationHits
-	(*MarkReadRequest)(nil),                   // 171: carillon.v1.MarkReadRequest
-	(*MarkReadResponse)(nil),                  // 172: carillon.v1.MarkReadResponse
-	(*UpdateConversationStateRequest)(nil),    // 173: carillon.v1.UpdateConversationStateRequest
-	(*UpdateConversationStateResponse)(nil),   // 174: carillon.v1.UpdateConversationStateResponse
-	(*CreateConversationRequest)(nil),         // 175: carillon.v1.CreateConversationRequest
-	(*CreateConversationResponse)(nil),        // 176: carillon.v1.CreateConversationResponse
-	(*GetConversationRequest)(nil),            // 177: carillon.v1.GetConversationRequest
-	(*GetConversationResponse)(nil),           // 178: carillon.v1.GetConversationResponse
-	(*UpdateConversationRequest)(nil),         // 179: carillon.v1.UpdateConversationRequest
-	(*UpdateConversationResponse)(nil),        // 180: carillon.v1.UpdateConversationResponse
-	(*DeleteConversationRequest)(nil),         // 181: carillon.v1.DeleteConversationRequest
-	(*DeleteConversationResponse)(nil),        // 182: carillon.v1.DeleteConversationResponse
-	(*UpdateMemberRequest)(nil),               // 183: carillon.v1.UpdateMemberRequest
-	(*UpdateMemberResponse)(nil),              // 184: carillon.v1.UpdateMemberResponse
-	(*AddMembersRequest)(nil),                 // 185: carillon.v1.AddMembersRequest
-	(*AddMembersResponse)(nil),                // 186: carillon.v1.AddMembersResponse
-	(*RemoveMembersRequest)(nil),              // 187: carillon.v1.RemoveMembersRequest
-	(*RemoveMembersResponse)(nil),             // 188: carillon.v1.RemoveMembersResponse
-	(*ListMembersRequest)(nil),                // 189: carillon.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),               // 190: carillon.v1.ListMembersResponse
-	(*AddContactRequest)(nil),                 // 191: carillon.v1.AddContactRequest
-	(*AddContactResponse)(nil),                // 192: carillon.v1.AddContactResponse
-	(*DeleteContactRequest)(nil),              // 193: carillon.v1.DeleteContactRequest
-	(*DeleteContactResponse)(nil),             // 194: carillon.v1.DeleteContactResponse
-	(*UpdateContactRequest)(nil),              // 195: carillon.v1.UpdateContactRequest
-	(*Tags)(nil),                              // 196: carillon.v1.Tags
-	(*UpdateContactResponse)(nil),             // 197: carillon.v1.UpdateContactResponse
-	(*BlockUserRequest)(nil),                  // 198: carillon.v1.BlockUserRequest
-	(*BlockUserResponse)(nil),                 // 199: carillon.v1.BlockUserResponse
-	(*UnblockUserRequest)(nil),                // 200: carillon.v1.UnblockUserRequest
-	(*UnblockUserResponse)(nil),               // 201: carillon.v1.UnblockUserResponse
-	(*UnverifiedText)(nil),                    // 202: carillon.v1.UnverifiedText
-	(*CreateReportRequest)(nil),               // 203: carillon.v1.CreateReportRequest
-	(*CreateReportResponse)(nil),              // 204: carillon.v1.CreateReportResponse
-	(*ReportCreated)(nil),                     // 205: carillon.v1.ReportCreated
-	(*ListContactsRequest)(nil),               // 206: carillon.v1.ListContactsRequest
-	(*ListContactsResponse)(nil),              // 207: carillon.v1.ListContactsResponse
-	(*ListDevicesRequest)(nil),                // 208: carillon.v1.ListDevicesRequest
-	(*ListDevicesResponse)(nil),               // 209: carillon.v1.ListDevicesResponse
-	(*Device)(nil),                            // 210: carillon.v1.Device
-	(*DeleteDeviceRequest)(nil),               // 211: carillon.v1.DeleteDeviceRequest
-	(*DeleteDeviceResponse)(nil),              // 212: carillon.v1.DeleteDeviceResponse
-	(*SetPushTargetRequest)(nil),              // 213: carillon.v1.SetPushTargetRequest
-	(*Apns)(nil),                              // 214: carillon.v1.Apns
-	(*Fcm)(nil),                               // 215: carillon.v1.Fcm
-	(*SetPushTargetResponse)(nil),             // 216: carillon.v1.SetPushTargetResponse
-	(*PushTarget)(nil),                        // 217: carillon.v1.PushTarget
-	(*PushResult)(nil),                        // 218: carillon.v1.PushResult
-	(*Activity)(nil),                          // 219: carillon.v1.Activity
-	(*Notification)(nil),                      // 220: carillon.v1.Notification
-	(*NotificationCreated)(nil),               // 221: carillon.v1.NotificationCreated
-	(*GetPresenceRequest)(nil),                // 222: carillon.v1.GetPresenceRequest
-	(*GetPresenceResponse)(nil),               // 223: carillon.v1.GetPresenceResponse
-	(*Presence)(nil),                          // 224: carillon.v1.Presence
-	(*UpdateProfileRequest)(nil),              // 225: carillon.v1.UpdateProfileRequest
-	(*UpdateProfileResponse)(nil),             // 226: carillon.v1.UpdateProfileResponse
-	(*GetProfilesRequest)(nil),                // 227: carillon.v1.GetProfilesRequest
-	(*GetProfilesResponse)(nil),               // 228: carillon.v1.GetProfilesResponse
-	(*SearchProfilesRequest)(nil),             // 229: carillon.v1.SearchProfilesRequest
-	(*SearchProfilesResponse)(nil),            // 230: carillon.v1.SearchProfilesResponse
-	(*Profile)(nil),                           // 231: carillon.v1.Profile
-	(*ProfileUpdate)(nil),                     // 232: carillon.v1.ProfileUpdate
-	(*UserStatus)(nil),                        // 233: carillon.v1.UserStatus
-	(*QuietHours)(nil),                        // 234: carillon.v1.QuietHours
-	(*UserSettings)(nil),                      // 235: carillon.v1.UserSettings
-	(*GetSettingsRequest)(nil),                // 236: carillon.v1.GetSettingsRequest
-	(*GetSettingsResponse)(nil),               // 237: carillon.v1.GetSettingsResponse
-	(*UpdateSettingsRequest)(nil),             // 238: carillon.v1.UpdateSettingsRequest
-	(*UpdateSettingsResponse)(nil),            // 239: carillon.v1.UpdateSettingsResponse
-	(*JoinConversationRequest)(nil),           // 240: carillon.v1.JoinConversationRequest
-	(*JoinConversationResponse)(nil),          // 241: carillon.v1.JoinConversationResponse
-	(*ListBansRequest)(nil),                   // 242: carillon.v1.ListBansRequest
-	(*ListBansResponse)(nil),                  // 243: carillon.v1.ListBansResponse
-	(*GroupBan)(nil),                          // 244: carillon.v1.GroupBan
-	(*ListJoinRequestsRequest)(nil),           // 245: carillon.v1.ListJoinRequestsRequest
-	(*ListJoinRequestsResponse)(nil),          // 246: carillon.v1.ListJoinRequestsResponse
-	(*JoinRequest)(nil),                       // 247: carillon.v1.JoinRequest
-	(*RejectJoinRequestsRequest)(nil),         // 248: carillon.v1.RejectJoinRequestsRequest
-	(*RejectJoinRequestsResponse)(nil),        // 249: carillon.v1.RejectJoinRequestsResponse
-	(*ListInvitationsRequest)(nil),            // 250: carillon.v1.ListInvitationsRequest
-	(*ListInvitationsResponse)(nil),           // 251: carillon.v1.ListInvitationsResponse
-	(*Invitation)(nil),                        // 252: carillon.v1.Invitation
-	(*CreateInviteCodeRequest)(nil),           // 253: carillon.v1.CreateInviteCodeRequest
-	(*CreateInviteCodeResponse)(nil),          // 254: carillon.v1.CreateInviteCodeResponse
-	(*DeleteInviteCodeRequest)(nil),           // 255: carillon.v1.DeleteInviteCodeRequest
-	(*DeleteInviteCodeResponse)(nil),          // 256: carillon.v1.DeleteInviteCodeResponse
-	(*AssignSupportConversationRequest)(nil),  // 257: carillon.v1.AssignSupportConversationRequest
-	(*AssignSupportConversationResponse)(nil), // 258: carillon.v1.AssignSupportConversationResponse
-	(*CloseSupportConversationRequest)(nil),   // 259: carillon.v1.CloseSupportConversationRequest
-	(*CloseSupportConversationResponse)(nil),  // 260: carillon.v1.CloseSupportConversationResponse
-	(*RateSupportConversationRequest)(nil),    // 261: carillon.v1.RateSupportConversationRequest
-	(*RateSupportConversationResponse)(nil),   // 262: carillon.v1.RateSupportConversationResponse
-	(*ListSupportConversationsRequest)(nil),   // 263: carillon.v1.ListSupportConversationsRequest
-	(*ListSupportConversationsResponse)(nil),  // 264: carillon.v1.ListSupportConversationsResponse
-	(*SupportConversation)(nil),               // 265: carillon.v1.SupportConversation
-	(*ListFeedRequest)(nil),                   // 266: carillon.v1.ListFeedRequest
-	(*ListFeedResponse)(nil),                  // 267: carillon.v1.ListFeedResponse
-	(*KnownRun)(nil),                          // 268: carillon.v1.KnownRun
-	(*Author)(nil),                            // 269: carillon.v1.Author
-	(*FollowRequest)(nil),                     // 270: carillon.v1.FollowRequest
-	(*FollowResponse)(nil),                    // 271: carillon.v1.FollowResponse
-	(*UnfollowRequest)(nil),                   // 272: carillon.v1.UnfollowRequest
-	(*UnfollowResponse)(nil),                  // 273: carillon.v1.UnfollowResponse
-	(*AddFollowersRequest)(nil),               // 274: carillon.v1.AddFollowersRequest
-	(*AddFollowersResponse)(nil),              // 275: carillon.v1.AddFollowersResponse
-	(*RemoveFollowersRequest)(nil),            // 276: carillon.v1.RemoveFollowersRequest
-	(*RemoveFollowersResponse)(nil),           // 277: carillon.v1.RemoveFollowersResponse
-	(*ListFollowersRequest)(nil),              // 278: carillon.v1.ListFollowersRequest
-	(*ListFollowersResponse)(nil),             // 279: carillon.v1.ListFollowersResponse
-	(*ListFollowingRequest)(nil),              // 280: carillon.v1.ListFollowingRequest
-	(*ListFollowingResponse)(nil),             // 281: carillon.v1.ListFollowingResponse
-	(*GetAuthorRequest)(nil),                  // 282: carillon.v1.GetAuthorRequest
-	(*GetAuthorResponse)(nil),                 // 283: carillon.v1.GetAuthorResponse
-	(*ScheduleMessageRequest)(nil),            // 284: carillon.v1.ScheduleMessageRequest
-	(*ScheduleMessageResponse)(nil),           // 285: carillon.v1.ScheduleMessageResponse
-	(*ListScheduledMessagesRequest)(nil),      // 286: carillon.v1.ListScheduledMessagesRequest
-	(*ListScheduledMessagesResponse)(nil),     // 287: carillon.v1.ListScheduledMessagesResponse
-	(*ScheduledMessage)(nil),                  // 288: carillon.v1.ScheduledMessage
-	(*CancelScheduledMessageRequest)(nil),     // 289: carillon.v1.CancelScheduledMessageRequest
-	(*CancelScheduledMessageResponse)(nil),    // 290: carillon.v1.CancelScheduledMessageResponse
-	(*CreateUploadRequest)(nil),               // 291: carillon.v1.CreateUploadRequest
-	(*CreateUploadResponse)(nil),              // 292: carillon.v1.CreateUploadResponse
-	(*GetMediaUrlsRequest)(nil),               // 293: carillon.v1.GetMediaUrlsRequest
-	(*GetMediaUrlsResponse)(nil),              // 294: carillon.v1.GetMediaUrlsResponse
-	(*GetServerInfoRequest)(nil),              // 295: carillon.v1.GetServerInfoRequest
-	(*GetServerInfoResponse)(nil),             // 296: carillon.v1.GetServerInfoResponse
-	(*MethodPolicy)(nil),                      // 297: carillon.v1.MethodPolicy
-	nil,                                       // 298: carillon.v1.Content.AttributesEntry
-	nil,                                       // 299: carillon.v1.ConversationUpdate.AttributesEntry
-	nil,                                       // 300: carillon.v1.Conversation.AttributesEntry
-	nil,                                       // 301: carillon.v1.RequestError.MetadataEntry
-	nil,                                       // 302: carillon.v1.ConversationSummary.AttributesEntry
-	nil,                                       // 303: carillon.v1.Profile.AttributesEntry
-	nil,                                       // 304: carillon.v1.ProfileUpdate.AttributesEntry
-	nil,                                       // 305: carillon.v1.CreateUploadResponse.HeadersEntry
-	(*descriptorpb.MethodOptions)(nil),        // 306: google.protobuf.MethodOptions
+	(*UsersMentioned)(nil),                    // 51: carillon.v1.UsersMentioned
+	(*MembersRemoved)(nil),                    // 52: carillon.v1.MembersRemoved
+	(*ConversationUpdated)(nil),               // 53: carillon.v1.ConversationUpdated
+	(*MemberRoleChanged)(nil),                 // 54: carillon.v1.MemberRoleChanged
+	(*MemberMuted)(nil),                       // 55: carillon.v1.MemberMuted
+	(*ConversationDeleted)(nil),               // 56: carillon.v1.ConversationDeleted
+	(*MessageDeleted)(nil),                    // 57: carillon.v1.MessageDeleted
+	(*MessageEdited)(nil),                     // 58: carillon.v1.MessageEdited
+	(*ContactRequested)(nil),                  // 59: carillon.v1.ContactRequested
+	(*ContactAccepted)(nil),                   // 60: carillon.v1.ContactAccepted
+	(*JoinRequested)(nil),                     // 61: carillon.v1.JoinRequested
+	(*MembersInvited)(nil),                    // 62: carillon.v1.MembersInvited
+	(*InvitationsEnded)(nil),                  // 63: carillon.v1.InvitationsEnded
+	(*SupportChanged)(nil),                    // 64: carillon.v1.SupportChanged
+	(*MessagesTrimmed)(nil),                   // 65: carillon.v1.MessagesTrimmed
+	(*ConversationUpdate)(nil),                // 66: carillon.v1.ConversationUpdate
+	(*Message)(nil),                           // 67: carillon.v1.Message
+	(*Deletion)(nil),                          // 68: carillon.v1.Deletion
+	(*Annotations)(nil),                       // 69: carillon.v1.Annotations
+	(*ThreadSummary)(nil),                     // 70: carillon.v1.ThreadSummary
+	(*Reaction)(nil),                          // 71: carillon.v1.Reaction
+	(*InboxEntry)(nil),                        // 72: carillon.v1.InboxEntry
+	(*Contact)(nil),                           // 73: carillon.v1.Contact
+	(*ConversationState)(nil),                 // 74: carillon.v1.ConversationState
+	(*NotificationSetting)(nil),               // 75: carillon.v1.NotificationSetting
+	(*Draft)(nil),                             // 76: carillon.v1.Draft
+	(*Conversation)(nil),                      // 77: carillon.v1.Conversation
+	(*SupportStatus)(nil),                     // 78: carillon.v1.SupportStatus
+	(*Member)(nil),                            // 79: carillon.v1.Member
+	(*WebhookBatch)(nil),                      // 80: carillon.v1.WebhookBatch
+	(*WebhookEvent)(nil),                      // 81: carillon.v1.WebhookEvent
+	(*WebhookTest)(nil),                       // 82: carillon.v1.WebhookTest
+	(*AnnotationChange)(nil),                  // 83: carillon.v1.AnnotationChange
+	(*ReadPosition)(nil),                      // 84: carillon.v1.ReadPosition
+	(*DevicePresence)(nil),                    // 85: carillon.v1.DevicePresence
+	(*MissedMessage)(nil),                     // 86: carillon.v1.MissedMessage
+	(*ReviewRequest)(nil),                     // 87: carillon.v1.ReviewRequest
+	(*ReviewText)(nil),                        // 88: carillon.v1.ReviewText
+	(*ReviewResponse)(nil),                    // 89: carillon.v1.ReviewResponse
+	(*ClientFrame)(nil),                       // 90: carillon.v1.ClientFrame
+	(*Watch)(nil),                             // 91: carillon.v1.Watch
+	(*Hello)(nil),                             // 92: carillon.v1.Hello
+	(*Expiry)(nil),                            // 93: carillon.v1.Expiry
+	(*CursorAck)(nil),                         // 94: carillon.v1.CursorAck
+	(*MarkReadAck)(nil),                       // 95: carillon.v1.MarkReadAck
+	(*Heartbeat)(nil),                         // 96: carillon.v1.Heartbeat
+	(*ServerFrame)(nil),                       // 97: carillon.v1.ServerFrame
+	(*FeedChanged)(nil),                       // 98: carillon.v1.FeedChanged
+	(*SupportQueueChanged)(nil),               // 99: carillon.v1.SupportQueueChanged
+	(*WatchAck)(nil),                          // 100: carillon.v1.WatchAck
+	(*MessagesUpdated)(nil),                   // 101: carillon.v1.MessagesUpdated
+	(*RoomMessagesSkipped)(nil),               // 102: carillon.v1.RoomMessagesSkipped
+	(*TimelineHead)(nil),                      // 103: carillon.v1.TimelineHead
+	(*EphemeralEvent)(nil),                    // 104: carillon.v1.EphemeralEvent
+	(*Typing)(nil),                            // 105: carillon.v1.Typing
+	(*Welcome)(nil),                           // 106: carillon.v1.Welcome
+	(*NodeAddress)(nil),                       // 107: carillon.v1.NodeAddress
+	(*RoundTrips)(nil),                        // 108: carillon.v1.RoundTrips
+	(*RoundTrip)(nil),                         // 109: carillon.v1.RoundTrip
+	(*Limits)(nil),                            // 110: carillon.v1.Limits
+	(*SendAck)(nil),                           // 111: carillon.v1.SendAck
+	(*HeartbeatAck)(nil),                      // 112: carillon.v1.HeartbeatAck
+	(*Resync)(nil),                            // 113: carillon.v1.Resync
+	(*Disconnect)(nil),                        // 114: carillon.v1.Disconnect
+	(*RequestError)(nil),                      // 115: carillon.v1.RequestError
+	(*SendMessageRequest)(nil),                // 116: carillon.v1.SendMessageRequest
+	(*SendMessageResponse)(nil),               // 117: carillon.v1.SendMessageResponse
+	(*PartialMessage)(nil),                    // 118: carillon.v1.PartialMessage
+	(*SendPartialMessageRequest)(nil),         // 119: carillon.v1.SendPartialMessageRequest
+	(*SendPartialMessageResponse)(nil),        // 120: carillon.v1.SendPartialMessageResponse
+	(*EditMessageRequest)(nil),                // 121: carillon.v1.EditMessageRequest
+	(*EditMessageResponse)(nil),               // 122: carillon.v1.EditMessageResponse
+	(*DeleteMessageRequest)(nil),              // 123: carillon.v1.DeleteMessageRequest
+	(*DeleteMessageResponse)(nil),             // 124: carillon.v1.DeleteMessageResponse
+	(*ListEditsRequest)(nil),                  // 125: carillon.v1.ListEditsRequest
+	(*ListEditsResponse)(nil),                 // 126: carillon.v1.ListEditsResponse
+	(*Edit)(nil),                              // 127: carillon.v1.Edit
+	(*AddReactionRequest)(nil),                // 128: carillon.v1.AddReactionRequest
+	(*AddReactionResponse)(nil),               // 129: carillon.v1.AddReactionResponse
+	(*DeleteReactionRequest)(nil),             // 130: carillon.v1.DeleteReactionRequest
+	(*DeleteReactionResponse)(nil),            // 131: carillon.v1.DeleteReactionResponse
+	(*ListReactionsRequest)(nil),              // 132: carillon.v1.ListReactionsRequest
+	(*ListReactionsResponse)(nil),             // 133: carillon.v1.ListReactionsResponse
+	(*ReactionUser)(nil),                      // 134: carillon.v1.ReactionUser
+	(*PinMessageRequest)(nil),                 // 135: carillon.v1.PinMessageRequest
+	(*PinMessageResponse)(nil),                // 136: carillon.v1.PinMessageResponse
+	(*UnpinMessageRequest)(nil),               // 137: carillon.v1.UnpinMessageRequest
+	(*UnpinMessageResponse)(nil),              // 138: carillon.v1.UnpinMessageResponse
+	(*ListPinsRequest)(nil),                   // 139: carillon.v1.ListPinsRequest
+	(*ListPinsResponse)(nil),                  // 140: carillon.v1.ListPinsResponse
+	(*Pin)(nil),                               // 141: carillon.v1.Pin
+	(*HideMessagesRequest)(nil),               // 142: carillon.v1.HideMessagesRequest
+	(*HideMessagesResponse)(nil),              // 143: carillon.v1.HideMessagesResponse
+	(*HideConversationRequest)(nil),           // 144: carillon.v1.HideConversationRequest
+	(*HideConversationResponse)(nil),          // 145: carillon.v1.HideConversationResponse
+	(*ListReceiptsRequest)(nil),               // 146: carillon.v1.ListReceiptsRequest
+	(*ListReceiptsResponse)(nil),              // 147: carillon.v1.ListReceiptsResponse
+	(*Receipt)(nil),                           // 148: carillon.v1.Receipt
+	(*ListMessagesRequest)(nil),               // 149: carillon.v1.ListMessagesRequest
+	(*Seqs)(nil),                              // 150: carillon.v1.Seqs
+	(*ListMessagesResponse)(nil),              // 151: carillon.v1.ListMessagesResponse
+	(*SyncRequest)(nil),                       // 152: carillon.v1.SyncRequest
+	(*SyncResponse)(nil),                      // 153: carillon.v1.SyncResponse
+	(*ListConversationsRequest)(nil),          // 154: carillon.v1.ListConversationsRequest
+	(*ConversationSummary)(nil),               // 155: carillon.v1.ConversationSummary
+	(*ListConversationsResponse)(nil),         // 156: carillon.v1.ListConversationsResponse
+	(*SearchConversationsRequest)(nil),        // 157: carillon.v1.SearchConversationsRequest
+	(*SearchConversationsResponse)(nil),       // 158: carillon.v1.SearchConversationsResponse
+	(*SearchPublicGroupsRequest)(nil),         // 159: carillon.v1.SearchPublicGroupsRequest
+	(*SearchPublicGroupsResponse)(nil),        // 160: carillon.v1.SearchPublicGroupsResponse
+	(*ConversationMatch)(nil),                 // 161: carillon.v1.ConversationMatch
+	(*SearchRequest)(nil),                     // 162: carillon.v1.SearchRequest
+	(*SearchFilter)(nil),                      // 163: carillon.v1.SearchFilter
+	(*SearchFilters)(nil),                     // 164: carillon.v1.SearchFilters
+	(*AttributeFilter)(nil),                   // 165: carillon.v1.AttributeFilter
+	(*AttributeRange)(nil),                    // 166: carillon.v1.AttributeRange
+	(*SentFilter)(nil),                        // 167: carillon.v1.SentFilter
+	(*SearchResponse)(nil),                    // 168: carillon.v1.SearchResponse
+	(*SearchHit)(nil),                         // 169: carillon.v1.SearchHit
+	(*TextRange)(nil),                         // 170: carillon.v1.TextRange
+	(*ConversationHits)(nil),                  // 171: carillon.v1.ConversationHits
+	(*MarkReadRequest)(nil),                   // 172: carillon.v1.MarkReadRequest
+	(*MarkReadResponse)(nil),                  // 173: carillon.v1.MarkReadResponse
+	(*UpdateConversationStateRequest)(nil),    // 174: carillon.v1.UpdateConversationStateRequest
+	(*UpdateConversationStateResponse)(nil),   // 175: carillon.v1.UpdateConversationStateResponse
+	(*CreateConversationRequest)(nil),         // 176: carillon.v1.CreateConversationRequest
+	(*CreateConversationResponse)(nil),        // 177: carillon.v1.CreateConversationResponse
+	(*GetConversationRequest)(nil),            // 178: carillon.v1.GetConversationRequest
+	(*GetConversationResponse)(nil),           // 179: carillon.v1.GetConversationResponse
+	(*UpdateConversationRequest)(nil),         // 180: carillon.v1.UpdateConversationRequest
+	(*UpdateConversationResponse)(nil),        // 181: carillon.v1.UpdateConversationResponse
+	(*DeleteConversationRequest)(nil),         // 182: carillon.v1.DeleteConversationRequest
+	(*DeleteConversationResponse)(nil),        // 183: carillon.v1.DeleteConversationResponse
+	(*UpdateMemberRequest)(nil),               // 184: carillon.v1.UpdateMemberRequest
+	(*UpdateMemberResponse)(nil),              // 185: carillon.v1.UpdateMemberResponse
+	(*AddMembersRequest)(nil),                 // 186: carillon.v1.AddMembersRequest
+	(*AddMembersResponse)(nil),                // 187: carillon.v1.AddMembersResponse
+	(*RemoveMembersRequest)(nil),              // 188: carillon.v1.RemoveMembersRequest
+	(*RemoveMembersResponse)(nil),             // 189: carillon.v1.RemoveMembersResponse
+	(*ListMembersRequest)(nil),                // 190: carillon.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),               // 191: carillon.v1.ListMembersResponse
+	(*AddContactRequest)(nil),                 // 192: carillon.v1.AddContactRequest
+	(*AddContactResponse)(nil),                // 193: carillon.v1.AddContactResponse
+	(*DeleteContactRequest)(nil),              // 194: carillon.v1.DeleteContactRequest
+	(*DeleteContactResponse)(nil),             // 195: carillon.v1.DeleteContactResponse
+	(*UpdateContactRequest)(nil),              // 196: carillon.v1.UpdateContactRequest
+	(*Tags)(nil),                              // 197: carillon.v1.Tags
+	(*UpdateContactResponse)(nil),             // 198: carillon.v1.UpdateContactResponse
+	(*BlockUserRequest)(nil),                  // 199: carillon.v1.BlockUserRequest
+	(*BlockUserResponse)(nil),                 // 200: carillon.v1.BlockUserResponse
+	(*UnblockUserRequest)(nil),                // 201: carillon.v1.UnblockUserRequest
+	(*UnblockUserResponse)(nil),               // 202: carillon.v1.UnblockUserResponse
+	(*UnverifiedText)(nil),                    // 203: carillon.v1.UnverifiedText
+	(*CreateReportRequest)(nil),               // 204: carillon.v1.CreateReportRequest
+	(*CreateReportResponse)(nil),              // 205: carillon.v1.CreateReportResponse
+	(*ReportCreated)(nil),                     // 206: carillon.v1.ReportCreated
+	(*ListContactsRequest)(nil),               // 207: carillon.v1.ListContactsRequest
+	(*ListContactsResponse)(nil),              // 208: carillon.v1.ListContactsResponse
+	(*ListDevicesRequest)(nil),                // 209: carillon.v1.ListDevicesRequest
+	(*ListDevicesResponse)(nil),               // 210: carillon.v1.ListDevicesResponse
+	(*Device)(nil),                            // 211: carillon.v1.Device
+	(*DeleteDeviceRequest)(nil),               // 212: carillon.v1.DeleteDeviceRequest
+	(*DeleteDeviceResponse)(nil),              // 213: carillon.v1.DeleteDeviceResponse
+	(*SetPushTargetRequest)(nil),              // 214: carillon.v1.SetPushTargetRequest
+	(*Apns)(nil),                              // 215: carillon.v1.Apns
+	(*Fcm)(nil),                               // 216: carillon.v1.Fcm
+	(*SetPushTargetResponse)(nil),             // 217: carillon.v1.SetPushTargetResponse
+	(*PushTarget)(nil),                        // 218: carillon.v1.PushTarget
+	(*PushResult)(nil),                        // 219: carillon.v1.PushResult
+	(*Activity)(nil),                          // 220: carillon.v1.Activity
+	(*Notification)(nil),                      // 221: carillon.v1.Notification
+	(*NotificationCreated)(nil),               // 222: carillon.v1.NotificationCreated
+	(*GetPresenceRequest)(nil),                // 223: carillon.v1.GetPresenceRequest
+	(*GetPresenceResponse)(nil),               // 224: carillon.v1.GetPresenceResponse
+	(*Presence)(nil),                          // 225: carillon.v1.Presence
+	(*UpdateProfileRequest)(nil),              // 226: carillon.v1.UpdateProfileRequest
+	(*UpdateProfileResponse)(nil),             // 227: carillon.v1.UpdateProfileResponse
+	(*GetProfilesRequest)(nil),                // 228: carillon.v1.GetProfilesRequest
+	(*GetProfilesResponse)(nil),               // 229: carillon.v1.GetProfilesResponse
+	(*SearchProfilesRequest)(nil),             // 230: carillon.v1.SearchProfilesRequest
+	(*SearchProfilesResponse)(nil),            // 231: carillon.v1.SearchProfilesResponse
+	(*Profile)(nil),                           // 232: carillon.v1.Profile
+	(*ProfileUpdate)(nil),                     // 233: carillon.v1.ProfileUpdate
+	(*UserStatus)(nil),                        // 234: carillon.v1.UserStatus
+	(*QuietHours)(nil),                        // 235: carillon.v1.QuietHours
+	(*UserSettings)(nil),                      // 236: carillon.v1.UserSettings
+	(*GetSettingsRequest)(nil),                // 237: carillon.v1.GetSettingsRequest
+	(*GetSettingsResponse)(nil),               // 238: carillon.v1.GetSettingsResponse
+	(*UpdateSettingsRequest)(nil),             // 239: carillon.v1.UpdateSettingsRequest
+	(*UpdateSettingsResponse)(nil),            // 240: carillon.v1.UpdateSettingsResponse
+	(*JoinConversationRequest)(nil),           // 241: carillon.v1.JoinConversationRequest
+	(*JoinConversationResponse)(nil),          // 242: carillon.v1.JoinConversationResponse
+	(*ListBansRequest)(nil),                   // 243: carillon.v1.ListBansRequest
+	(*ListBansResponse)(nil),                  // 244: carillon.v1.ListBansResponse
+	(*GroupBan)(nil),                          // 245: carillon.v1.GroupBan
+	(*ListJoinRequestsRequest)(nil),           // 246: carillon.v1.ListJoinRequestsRequest
+	(*ListJoinRequestsResponse)(nil),          // 247: carillon.v1.ListJoinRequestsResponse
+	(*JoinRequest)(nil),                       // 248: carillon.v1.JoinRequest
+	(*RejectJoinRequestsRequest)(nil),         // 249: carillon.v1.RejectJoinRequestsRequest
+	(*RejectJoinRequestsResponse)(nil),        // 250: carillon.v1.RejectJoinRequestsResponse
+	(*ListInvitationsRequest)(nil),            // 251: carillon.v1.ListInvitationsRequest
+	(*ListInvitationsResponse)(nil),           // 252: carillon.v1.ListInvitationsResponse
+	(*Invitation)(nil),                        // 253: carillon.v1.Invitation
+	(*CreateInviteCodeRequest)(nil),           // 254: carillon.v1.CreateInviteCodeRequest
+	(*CreateInviteCodeResponse)(nil),          // 255: carillon.v1.CreateInviteCodeResponse
+	(*DeleteInviteCodeRequest)(nil),           // 256: carillon.v1.DeleteInviteCodeRequest
+	(*DeleteInviteCodeResponse)(nil),          // 257: carillon.v1.DeleteInviteCodeResponse
+	(*AssignSupportConversationRequest)(nil),  // 258: carillon.v1.AssignSupportConversationRequest
+	(*AssignSupportConversationResponse)(nil), // 259: carillon.v1.AssignSupportConversationResponse
+	(*CloseSupportConversationRequest)(nil),   // 260: carillon.v1.CloseSupportConversationRequest
+	(*CloseSupportConversationResponse)(nil),  // 261: carillon.v1.CloseSupportConversationResponse
+	(*RateSupportConversationRequest)(nil),    // 262: carillon.v1.RateSupportConversationRequest
+	(*RateSupportConversationResponse)(nil),   // 263: carillon.v1.RateSupportConversationResponse
+	(*ListSupportConversationsRequest)(nil),   // 264: carillon.v1.ListSupportConversationsRequest
+	(*ListSupportConversationsResponse)(nil),  // 265: carillon.v1.ListSupportConversationsResponse
+	(*SupportConversation)(nil),               // 266: carillon.v1.SupportConversation
+	(*ListFeedRequest)(nil),                   // 267: carillon.v1.ListFeedRequest
+	(*ListFeedResponse)(nil),                  // 268: carillon.v1.ListFeedResponse
+	(*KnownRun)(nil),                          // 269: carillon.v1.KnownRun
+	(*Author)(nil),                            // 270: carillon.v1.Author
+	(*FollowRequest)(nil),                     // 271: carillon.v1.FollowRequest
+	(*FollowResponse)(nil),                    // 272: carillon.v1.FollowResponse
+	(*UnfollowRequest)(nil),                   // 273: carillon.v1.UnfollowRequest
+	(*UnfollowResponse)(nil),                  // 274: carillon.v1.UnfollowResponse
+	(*AddFollowersRequest)(nil),               // 275: carillon.v1.AddFollowersRequest
+	(*AddFollowersResponse)(nil),              // 276: carillon.v1.AddFollowersResponse
+	(*RemoveFollowersRequest)(nil),            // 277: carillon.v1.RemoveFollowersRequest
+	(*RemoveFollowersResponse)(nil),           // 278: carillon.v1.RemoveFollowersResponse
+	(*ListFollowersRequest)(nil),              // 279: carillon.v1.ListFollowersRequest
+	(*ListFollowersResponse)(nil),             // 280: carillon.v1.ListFollowersResponse
+	(*ListFollowingRequest)(nil),              // 281: carillon.v1.ListFollowingRequest
+	(*ListFollowingResponse)(nil),             // 282: carillon.v1.ListFollowingResponse
+	(*GetAuthorRequest)(nil),                  // 283: carillon.v1.GetAuthorRequest
+	(*GetAuthorResponse)(nil),                 // 284: carillon.v1.GetAuthorResponse
+	(*ScheduleMessageRequest)(nil),            // 285: carillon.v1.ScheduleMessageRequest
+	(*ScheduleMessageResponse)(nil),           // 286: carillon.v1.ScheduleMessageResponse
+	(*ListScheduledMessagesRequest)(nil),      // 287: carillon.v1.ListScheduledMessagesRequest
+	(*ListScheduledMessagesResponse)(nil),     // 288: carillon.v1.ListScheduledMessagesResponse
+	(*ScheduledMessage)(nil),                  // 289: carillon.v1.ScheduledMessage
+	(*CancelScheduledMessageRequest)(nil),     // 290: carillon.v1.CancelScheduledMessageRequest
+	(*CancelScheduledMessageResponse)(nil),    // 291: carillon.v1.CancelScheduledMessageResponse
+	(*CreateUploadRequest)(nil),               // 292: carillon.v1.CreateUploadRequest
+	(*CreateUploadResponse)(nil),              // 293: carillon.v1.CreateUploadResponse
+	(*GetMediaUrlsRequest)(nil),               // 294: carillon.v1.GetMediaUrlsRequest
+	(*GetMediaUrlsResponse)(nil),              // 295: carillon.v1.GetMediaUrlsResponse
+	(*GetServerInfoRequest)(nil),              // 296: carillon.v1.GetServerInfoRequest
+	(*GetServerInfoResponse)(nil),             // 297: carillon.v1.GetServerInfoResponse
+	(*MethodPolicy)(nil),                      // 298: carillon.v1.MethodPolicy
+	nil,                                       // 299: carillon.v1.Content.AttributesEntry
+	nil,                                       // 300: carillon.v1.ConversationUpdate.AttributesEntry
+	nil,                                       // 301: carillon.v1.Conversation.AttributesEntry
+	nil,                                       // 302: carillon.v1.RequestError.MetadataEntry
+	nil,                                       // 303: carillon.v1.ConversationSummary.AttributesEntry
+	nil,                                       // 304: carillon.v1.Profile.AttributesEntry
+	nil,                                       // 305: carillon.v1.ProfileUpdate.AttributesEntry
+	nil,                                       // 306: carillon.v1.CreateUploadResponse.HeadersEntry
+	(*descriptorpb.MethodOptions)(nil),        // 307: google.protobuf.MethodOptions
 }
 var file_carillon_v1_chat_proto_depIdxs = []int32{
 	31,  // 0: carillon.v1.Content.styles:type_name -> carillon.v1.TextStyle
 	32,  // 1: carillon.v1.Content.attachments:type_name -> carillon.v1.Attachment
-	298, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
+	299, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
 	7,   // 3: carillon.v1.TextStyle.emphasis:type_name -> carillon.v1.Emphasis
 	36,  // 4: carillon.v1.Attachment.image:type_name -> carillon.v1.Image
 	39,  // 5: carillon.v1.Attachment.file:type_name -> carillon.v1.File
@@ -23180,7 +23295,7 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	42,  // 13: carillon.v1.Attachment.contact:type_name -> carillon.v1.ContactCard
 	43,  // 14: carillon.v1.Attachment.forwarded:type_name -> carillon.v1.Forwarded
 	33,  // 15: carillon.v1.Attachment.repost:type_name -> carillon.v1.Repost
-	66,  // 16: carillon.v1.Repost.original:type_name -> carillon.v1.Message
+	67,  // 16: carillon.v1.Repost.original:type_name -> carillon.v1.Message
 	36,  // 17: carillon.v1.LinkPreview.image:type_name -> carillon.v1.Image
 	35,  // 18: carillon.v1.Image.media:type_name -> carillon.v1.Media
 	35,  // 19: carillon.v1.Audio.media:type_name -> carillon.v1.Media
@@ -23191,395 +23306,396 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	45,  // 24: carillon.v1.ForwardedMessage.source:type_name -> carillon.v1.ForwardSource
 	49,  // 25: carillon.v1.SystemMessage.created:type_name -> carillon.v1.ConversationCreated
 	50,  // 26: carillon.v1.SystemMessage.members_added:type_name -> carillon.v1.MembersAdded
-	51,  // 27: carillon.v1.SystemMessage.members_removed:type_name -> carillon.v1.MembersRemoved
-	52,  // 28: carillon.v1.SystemMessage.updated:type_name -> carillon.v1.ConversationUpdated
-	53,  // 29: carillon.v1.SystemMessage.role_changed:type_name -> carillon.v1.MemberRoleChanged
-	54,  // 30: carillon.v1.SystemMessage.muted:type_name -> carillon.v1.MemberMuted
-	55,  // 31: carillon.v1.SystemMessage.deleted:type_name -> carillon.v1.ConversationDeleted
-	56,  // 32: carillon.v1.SystemMessage.message_deleted:type_name -> carillon.v1.MessageDeleted
-	57,  // 33: carillon.v1.SystemMessage.message_edited:type_name -> carillon.v1.MessageEdited
-	58,  // 34: carillon.v1.SystemMessage.contact_requested:type_name -> carillon.v1.ContactRequested
-	59,  // 35: carillon.v1.SystemMessage.contact_accepted:type_name -> carillon.v1.ContactAccepted
-	60,  // 36: carillon.v1.SystemMessage.join_requested:type_name -> carillon.v1.JoinRequested
-	64,  // 37: carillon.v1.SystemMessage.trimmed:type_name -> carillon.v1.MessagesTrimmed
-	63,  // 38: carillon.v1.SystemMessage.support_changed:type_name -> carillon.v1.SupportChanged
-	61,  // 39: carillon.v1.SystemMessage.members_invited:type_name -> carillon.v1.MembersInvited
-	62,  // 40: carillon.v1.SystemMessage.invitations_ended:type_name -> carillon.v1.InvitationsEnded
-	6,   // 41: carillon.v1.SystemMessage.size:type_name -> carillon.v1.GroupSize
-	65,  // 42: carillon.v1.ConversationUpdated.update:type_name -> carillon.v1.ConversationUpdate
-	2,   // 43: carillon.v1.MemberRoleChanged.role:type_name -> carillon.v1.MemberRole
-	66,  // 44: carillon.v1.MessageDeleted.message:type_name -> carillon.v1.Message
-	66,  // 45: carillon.v1.MessageEdited.message:type_name -> carillon.v1.Message
-	1,   // 46: carillon.v1.SupportChanged.state:type_name -> carillon.v1.SupportState
-	299, // 47: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
-	3,   // 48: carillon.v1.ConversationUpdate.send_permission:type_name -> carillon.v1.GroupPermission
-	3,   // 49: carillon.v1.ConversationUpdate.add_members_permission:type_name -> carillon.v1.GroupPermission
-	4,   // 50: carillon.v1.ConversationUpdate.history_visibility:type_name -> carillon.v1.HistoryVisibility
-	5,   // 51: carillon.v1.ConversationUpdate.join_rule:type_name -> carillon.v1.JoinRule
-	3,   // 52: carillon.v1.ConversationUpdate.mention_all_permission:type_name -> carillon.v1.GroupPermission
-	3,   // 53: carillon.v1.ConversationUpdate.list_members_permission:type_name -> carillon.v1.GroupPermission
-	3,   // 54: carillon.v1.ConversationUpdate.reply_permission:type_name -> carillon.v1.GroupPermission
-	30,  // 55: carillon.v1.Message.content:type_name -> carillon.v1.Content
-	48,  // 56: carillon.v1.Message.system:type_name -> carillon.v1.SystemMessage
-	67,  // 57: carillon.v1.Message.deletion:type_name -> carillon.v1.Deletion
-	68,  // 58: carillon.v1.Message.annotations:type_name -> carillon.v1.Annotations
-	19,  // 59: carillon.v1.Deletion.reason:type_name -> carillon.v1.Deletion.Reason
-	70,  // 60: carillon.v1.Annotations.reactions:type_name -> carillon.v1.Reaction
-	69,  // 61: carillon.v1.Annotations.thread:type_name -> carillon.v1.ThreadSummary
-	66,  // 62: carillon.v1.InboxEntry.message:type_name -> carillon.v1.Message
-	73,  // 63: carillon.v1.InboxEntry.state:type_name -> carillon.v1.ConversationState
-	72,  // 64: carillon.v1.InboxEntry.contact:type_name -> carillon.v1.Contact
-	8,   // 65: carillon.v1.Contact.state:type_name -> carillon.v1.ContactState
-	9,   // 66: carillon.v1.Contact.block_mode:type_name -> carillon.v1.BlockMode
-	74,  // 67: carillon.v1.ConversationState.notifications:type_name -> carillon.v1.NotificationSetting
-	75,  // 68: carillon.v1.ConversationState.draft:type_name -> carillon.v1.Draft
-	10,  // 69: carillon.v1.NotificationSetting.level:type_name -> carillon.v1.NotificationLevel
-	0,   // 70: carillon.v1.Conversation.kind:type_name -> carillon.v1.ConversationKind
-	300, // 71: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
-	3,   // 72: carillon.v1.Conversation.send_permission:type_name -> carillon.v1.GroupPermission
-	3,   // 73: carillon.v1.Conversation.add_members_permission:type_name -> carillon.v1.GroupPermission
-	4,   // 74: carillon.v1.Conversation.history_visibility:type_name -> carillon.v1.HistoryVisibility
-	5,   // 75: carillon.v1.Conversation.join_rule:type_name -> carillon.v1.JoinRule
-	77,  // 76: carillon.v1.Conversation.support:type_name -> carillon.v1.SupportStatus
-	3,   // 77: carillon.v1.Conversation.mention_all_permission:type_name -> carillon.v1.GroupPermission
-	3,   // 78: carillon.v1.Conversation.list_members_permission:type_name -> carillon.v1.GroupPermission
-	3,   // 79: carillon.v1.Conversation.reply_permission:type_name -> carillon.v1.GroupPermission
-	66,  // 80: carillon.v1.Conversation.root:type_name -> carillon.v1.Message
-	1,   // 81: carillon.v1.SupportStatus.state:type_name -> carillon.v1.SupportState
-	2,   // 82: carillon.v1.Member.role:type_name -> carillon.v1.MemberRole
-	80,  // 83: carillon.v1.WebhookBatch.events:type_name -> carillon.v1.WebhookEvent
-	66,  // 84: carillon.v1.WebhookEvent.message_created:type_name -> carillon.v1.Message
-	85,  // 85: carillon.v1.WebhookEvent.message_missed:type_name -> carillon.v1.MissedMessage
-	83,  // 86: carillon.v1.WebhookEvent.message_read:type_name -> carillon.v1.ReadPosition
-	84,  // 87: carillon.v1.WebhookEvent.presence_changed:type_name -> carillon.v1.DevicePresence
-	82,  // 88: carillon.v1.WebhookEvent.message_annotated:type_name -> carillon.v1.AnnotationChange
-	221, // 89: carillon.v1.WebhookEvent.notification_created:type_name -> carillon.v1.NotificationCreated
-	205, // 90: carillon.v1.WebhookEvent.report_created:type_name -> carillon.v1.ReportCreated
-	81,  // 91: carillon.v1.WebhookEvent.test:type_name -> carillon.v1.WebhookTest
-	66,  // 92: carillon.v1.MissedMessage.message:type_name -> carillon.v1.Message
-	76,  // 93: carillon.v1.MissedMessage.conversation:type_name -> carillon.v1.Conversation
-	30,  // 94: carillon.v1.ReviewRequest.content:type_name -> carillon.v1.Content
-	11,  // 95: carillon.v1.ReviewRequest.kind:type_name -> carillon.v1.ReviewKind
-	87,  // 96: carillon.v1.ReviewRequest.texts:type_name -> carillon.v1.ReviewText
-	30,  // 97: carillon.v1.ReviewResponse.content:type_name -> carillon.v1.Content
-	91,  // 98: carillon.v1.ClientFrame.hello:type_name -> carillon.v1.Hello
-	115, // 99: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
-	90,  // 100: carillon.v1.ClientFrame.watch:type_name -> carillon.v1.Watch
-	219, // 101: carillon.v1.ClientFrame.activity:type_name -> carillon.v1.Activity
-	103, // 102: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
-	93,  // 103: carillon.v1.ClientFrame.cursor_ack:type_name -> carillon.v1.CursorAck
-	95,  // 104: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
-	107, // 105: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
-	171, // 106: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
-	105, // 107: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
-	110, // 108: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
-	71,  // 109: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
-	111, // 110: carillon.v1.ServerFrame.heartbeat_ack:type_name -> carillon.v1.HeartbeatAck
-	112, // 111: carillon.v1.ServerFrame.resync:type_name -> carillon.v1.Resync
-	113, // 112: carillon.v1.ServerFrame.disconnect:type_name -> carillon.v1.Disconnect
-	114, // 113: carillon.v1.ServerFrame.error:type_name -> carillon.v1.RequestError
-	103, // 114: carillon.v1.ServerFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
-	66,  // 115: carillon.v1.ServerFrame.timeline_message:type_name -> carillon.v1.Message
-	102, // 116: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
-	99,  // 117: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
-	101, // 118: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
-	224, // 119: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
-	100, // 120: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
-	66,  // 121: carillon.v1.ServerFrame.live_message:type_name -> carillon.v1.Message
-	94,  // 122: carillon.v1.ServerFrame.mark_read_ack:type_name -> carillon.v1.MarkReadAck
-	97,  // 123: carillon.v1.ServerFrame.feed_changed:type_name -> carillon.v1.FeedChanged
-	98,  // 124: carillon.v1.ServerFrame.support_queue_changed:type_name -> carillon.v1.SupportQueueChanged
-	76,  // 125: carillon.v1.WatchAck.conversations:type_name -> carillon.v1.Conversation
-	66,  // 126: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
-	104, // 127: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
-	47,  // 128: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
-	117, // 129: carillon.v1.EphemeralEvent.partial:type_name -> carillon.v1.PartialMessage
-	109, // 130: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
-	106, // 131: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
-	108, // 132: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
-	20,  // 133: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
-	21,  // 134: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
-	106, // 135: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
-	301, // 136: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
-	30,  // 137: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
-	92,  // 138: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	117, // 139: carillon.v1.SendPartialMessageRequest.partial:type_name -> carillon.v1.PartialMessage
-	30,  // 140: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
-	126, // 141: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
-	30,  // 142: carillon.v1.Edit.content:type_name -> carillon.v1.Content
-	133, // 143: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
-	140, // 144: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
-	66,  // 145: carillon.v1.Pin.message:type_name -> carillon.v1.Message
-	73,  // 146: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
-	73,  // 147: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
-	147, // 148: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
-	149, // 149: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
-	66,  // 150: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
-	231, // 151: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
-	71,  // 152: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
-	73,  // 153: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
-	12,  // 154: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
-	0,   // 155: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
-	231, // 156: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
-	66,  // 157: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
-	231, // 158: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
-	73,  // 159: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
-	231, // 160: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
-	302, // 161: carillon.v1.ConversationSummary.attributes:type_name -> carillon.v1.ConversationSummary.AttributesEntry
-	66,  // 162: carillon.v1.ConversationSummary.root:type_name -> carillon.v1.Message
-	154, // 163: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
-	160, // 164: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
-	76,  // 165: carillon.v1.SearchPublicGroupsResponse.groups:type_name -> carillon.v1.Conversation
-	76,  // 166: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
-	231, // 167: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
-	13,  // 168: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
-	162, // 169: carillon.v1.SearchRequest.filter:type_name -> carillon.v1.SearchFilter
-	163, // 170: carillon.v1.SearchFilter.all_of:type_name -> carillon.v1.SearchFilters
-	163, // 171: carillon.v1.SearchFilter.any_of:type_name -> carillon.v1.SearchFilters
-	163, // 172: carillon.v1.SearchFilter.none_of:type_name -> carillon.v1.SearchFilters
-	164, // 173: carillon.v1.SearchFilter.attribute:type_name -> carillon.v1.AttributeFilter
-	166, // 174: carillon.v1.SearchFilter.sent:type_name -> carillon.v1.SentFilter
-	162, // 175: carillon.v1.SearchFilters.filters:type_name -> carillon.v1.SearchFilter
-	165, // 176: carillon.v1.AttributeFilter.range:type_name -> carillon.v1.AttributeRange
-	168, // 177: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
-	170, // 178: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
-	66,  // 179: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
-	169, // 180: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
-	74,  // 181: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
-	75,  // 182: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
-	73,  // 183: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
-	0,   // 184: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
-	65,  // 185: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	76,  // 186: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	76,  // 187: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	65,  // 188: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	76,  // 189: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	2,   // 190: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
-	76,  // 191: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
-	76,  // 192: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	76,  // 193: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	78,  // 194: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
-	231, // 195: carillon.v1.ListMembersResponse.profiles:type_name -> carillon.v1.Profile
-	72,  // 196: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
-	72,  // 197: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
-	196, // 198: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
-	72,  // 199: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
-	9,   // 200: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
-	72,  // 201: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
-	72,  // 202: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
-	14,  // 203: carillon.v1.CreateReportRequest.reason:type_name -> carillon.v1.ReportReason
-	202, // 204: carillon.v1.CreateReportRequest.unverified_texts:type_name -> carillon.v1.UnverifiedText
-	14,  // 205: carillon.v1.ReportCreated.reason:type_name -> carillon.v1.ReportReason
-	15,  // 206: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
-	72,  // 207: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
-	210, // 208: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
-	217, // 209: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
-	214, // 210: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
-	215, // 211: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
-	16,  // 212: carillon.v1.PushTarget.transport:type_name -> carillon.v1.PushTransport
-	218, // 213: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
-	22,  // 214: carillon.v1.PushResult.outcome:type_name -> carillon.v1.PushResult.Outcome
-	23,  // 215: carillon.v1.Notification.kind:type_name -> carillon.v1.Notification.Kind
-	0,   // 216: carillon.v1.Notification.conversation_kind:type_name -> carillon.v1.ConversationKind
-	220, // 217: carillon.v1.NotificationCreated.notification:type_name -> carillon.v1.Notification
-	224, // 218: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
-	232, // 219: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
-	231, // 220: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
-	231, // 221: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	231, // 222: carillon.v1.SearchProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	233, // 223: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
-	303, // 224: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
-	233, // 225: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
-	304, // 226: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
-	17,  // 227: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
-	17,  // 228: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
-	74,  // 229: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
-	234, // 230: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
-	235, // 231: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	235, // 232: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
-	235, // 233: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	76,  // 234: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	244, // 235: carillon.v1.ListBansResponse.bans:type_name -> carillon.v1.GroupBan
-	247, // 236: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
-	252, // 237: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
-	77,  // 238: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	77,  // 239: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	77,  // 240: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	1,   // 241: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
-	265, // 242: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
-	77,  // 243: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
-	66,  // 244: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
-	268, // 245: carillon.v1.ListFeedResponse.known_runs:type_name -> carillon.v1.KnownRun
-	5,   // 246: carillon.v1.Author.join_rule:type_name -> carillon.v1.JoinRule
-	18,  // 247: carillon.v1.Author.state:type_name -> carillon.v1.FollowState
-	269, // 248: carillon.v1.FollowResponse.author:type_name -> carillon.v1.Author
-	269, // 249: carillon.v1.UnfollowResponse.author:type_name -> carillon.v1.Author
-	269, // 250: carillon.v1.GetAuthorResponse.author:type_name -> carillon.v1.Author
-	30,  // 251: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
-	92,  // 252: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	288, // 253: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
-	30,  // 254: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
-	92,  // 255: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
-	305, // 256: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
-	109, // 257: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
-	0,   // 258: carillon.v1.GetServerInfoResponse.reserved_kinds:type_name -> carillon.v1.ConversationKind
-	24,  // 259: carillon.v1.MethodPolicy.audit:type_name -> carillon.v1.MethodPolicy.AuditClass
-	25,  // 260: carillon.v1.MethodPolicy.console:type_name -> carillon.v1.MethodPolicy.ConsoleRole
-	29,  // 261: carillon.v1.MethodPolicy.rights:type_name -> carillon.v1.MethodPolicy.Rights
-	26,  // 262: carillon.v1.MethodPolicy.content:type_name -> carillon.v1.MethodPolicy.Content
-	27,  // 263: carillon.v1.MethodPolicy.quota:type_name -> carillon.v1.MethodPolicy.Quota
-	28,  // 264: carillon.v1.MethodPolicy.exempt:type_name -> carillon.v1.MethodPolicy.Exempt
-	306, // 265: carillon.v1.policy:extendee -> google.protobuf.MethodOptions
-	297, // 266: carillon.v1.policy:type_name -> carillon.v1.MethodPolicy
-	89,  // 267: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
-	115, // 268: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
-	118, // 269: carillon.v1.Chat.SendPartialMessage:input_type -> carillon.v1.SendPartialMessageRequest
-	120, // 270: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
-	122, // 271: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
-	124, // 272: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
-	127, // 273: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
-	129, // 274: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
-	131, // 275: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
-	134, // 276: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
-	136, // 277: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
-	138, // 278: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
-	141, // 279: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
-	143, // 280: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
-	145, // 281: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
-	148, // 282: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
-	161, // 283: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
-	156, // 284: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
-	158, // 285: carillon.v1.Chat.SearchPublicGroups:input_type -> carillon.v1.SearchPublicGroupsRequest
-	151, // 286: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
-	153, // 287: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
-	171, // 288: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
-	173, // 289: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
-	175, // 290: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
-	177, // 291: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
-	179, // 292: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
-	181, // 293: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
-	185, // 294: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
-	187, // 295: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
-	183, // 296: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
-	189, // 297: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
-	240, // 298: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
-	245, // 299: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
-	242, // 300: carillon.v1.Chat.ListBans:input_type -> carillon.v1.ListBansRequest
-	248, // 301: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
-	250, // 302: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
-	253, // 303: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
-	255, // 304: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
-	257, // 305: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
-	259, // 306: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
-	261, // 307: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
-	263, // 308: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
-	266, // 309: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
-	270, // 310: carillon.v1.Chat.Follow:input_type -> carillon.v1.FollowRequest
-	272, // 311: carillon.v1.Chat.Unfollow:input_type -> carillon.v1.UnfollowRequest
-	274, // 312: carillon.v1.Chat.AddFollowers:input_type -> carillon.v1.AddFollowersRequest
-	276, // 313: carillon.v1.Chat.RemoveFollowers:input_type -> carillon.v1.RemoveFollowersRequest
-	278, // 314: carillon.v1.Chat.ListFollowers:input_type -> carillon.v1.ListFollowersRequest
-	280, // 315: carillon.v1.Chat.ListFollowing:input_type -> carillon.v1.ListFollowingRequest
-	282, // 316: carillon.v1.Chat.GetAuthor:input_type -> carillon.v1.GetAuthorRequest
-	284, // 317: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
-	286, // 318: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
-	289, // 319: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
-	191, // 320: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
-	193, // 321: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
-	195, // 322: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
-	198, // 323: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
-	200, // 324: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
-	203, // 325: carillon.v1.Chat.CreateReport:input_type -> carillon.v1.CreateReportRequest
-	206, // 326: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
-	208, // 327: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
-	211, // 328: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
-	213, // 329: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
-	222, // 330: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
-	225, // 331: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
-	236, // 332: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
-	238, // 333: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
-	227, // 334: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
-	229, // 335: carillon.v1.Chat.SearchProfiles:input_type -> carillon.v1.SearchProfilesRequest
-	291, // 336: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
-	293, // 337: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
-	295, // 338: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
-	96,  // 339: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
-	116, // 340: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
-	119, // 341: carillon.v1.Chat.SendPartialMessage:output_type -> carillon.v1.SendPartialMessageResponse
-	121, // 342: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
-	123, // 343: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
-	125, // 344: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
-	128, // 345: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
-	130, // 346: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
-	132, // 347: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
-	135, // 348: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
-	137, // 349: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
-	139, // 350: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
-	142, // 351: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
-	144, // 352: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
-	146, // 353: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
-	150, // 354: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
-	167, // 355: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
-	157, // 356: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
-	159, // 357: carillon.v1.Chat.SearchPublicGroups:output_type -> carillon.v1.SearchPublicGroupsResponse
-	152, // 358: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
-	155, // 359: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
-	172, // 360: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
-	174, // 361: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
-	176, // 362: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
-	178, // 363: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
-	180, // 364: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
-	182, // 365: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
-	186, // 366: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
-	188, // 367: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
-	184, // 368: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
-	190, // 369: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
-	241, // 370: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
-	246, // 371: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
-	243, // 372: carillon.v1.Chat.ListBans:output_type -> carillon.v1.ListBansResponse
-	249, // 373: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
-	251, // 374: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
-	254, // 375: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
-	256, // 376: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
-	258, // 377: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
-	260, // 378: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
-	262, // 379: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
-	264, // 380: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
-	267, // 381: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
-	271, // 382: carillon.v1.Chat.Follow:output_type -> carillon.v1.FollowResponse
-	273, // 383: carillon.v1.Chat.Unfollow:output_type -> carillon.v1.UnfollowResponse
-	275, // 384: carillon.v1.Chat.AddFollowers:output_type -> carillon.v1.AddFollowersResponse
-	277, // 385: carillon.v1.Chat.RemoveFollowers:output_type -> carillon.v1.RemoveFollowersResponse
-	279, // 386: carillon.v1.Chat.ListFollowers:output_type -> carillon.v1.ListFollowersResponse
-	281, // 387: carillon.v1.Chat.ListFollowing:output_type -> carillon.v1.ListFollowingResponse
-	283, // 388: carillon.v1.Chat.GetAuthor:output_type -> carillon.v1.GetAuthorResponse
-	285, // 389: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
-	287, // 390: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
-	290, // 391: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
-	192, // 392: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
-	194, // 393: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
-	197, // 394: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
-	199, // 395: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
-	201, // 396: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
-	204, // 397: carillon.v1.Chat.CreateReport:output_type -> carillon.v1.CreateReportResponse
-	207, // 398: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
-	209, // 399: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
-	212, // 400: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
-	216, // 401: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
-	223, // 402: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
-	226, // 403: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
-	237, // 404: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
-	239, // 405: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
-	228, // 406: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
-	230, // 407: carillon.v1.Chat.SearchProfiles:output_type -> carillon.v1.SearchProfilesResponse
-	292, // 408: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
-	294, // 409: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
-	296, // 410: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
-	339, // [339:411] is the sub-list for method output_type
-	267, // [267:339] is the sub-list for method input_type
-	266, // [266:267] is the sub-list for extension type_name
-	265, // [265:266] is the sub-list for extension extendee
-	0,   // [0:265] is the sub-list for field type_name
+	52,  // 27: carillon.v1.SystemMessage.members_removed:type_name -> carillon.v1.MembersRemoved
+	53,  // 28: carillon.v1.SystemMessage.updated:type_name -> carillon.v1.ConversationUpdated
+	54,  // 29: carillon.v1.SystemMessage.role_changed:type_name -> carillon.v1.MemberRoleChanged
+	55,  // 30: carillon.v1.SystemMessage.muted:type_name -> carillon.v1.MemberMuted
+	56,  // 31: carillon.v1.SystemMessage.deleted:type_name -> carillon.v1.ConversationDeleted
+	57,  // 32: carillon.v1.SystemMessage.message_deleted:type_name -> carillon.v1.MessageDeleted
+	58,  // 33: carillon.v1.SystemMessage.message_edited:type_name -> carillon.v1.MessageEdited
+	59,  // 34: carillon.v1.SystemMessage.contact_requested:type_name -> carillon.v1.ContactRequested
+	60,  // 35: carillon.v1.SystemMessage.contact_accepted:type_name -> carillon.v1.ContactAccepted
+	61,  // 36: carillon.v1.SystemMessage.join_requested:type_name -> carillon.v1.JoinRequested
+	65,  // 37: carillon.v1.SystemMessage.trimmed:type_name -> carillon.v1.MessagesTrimmed
+	64,  // 38: carillon.v1.SystemMessage.support_changed:type_name -> carillon.v1.SupportChanged
+	62,  // 39: carillon.v1.SystemMessage.members_invited:type_name -> carillon.v1.MembersInvited
+	63,  // 40: carillon.v1.SystemMessage.invitations_ended:type_name -> carillon.v1.InvitationsEnded
+	51,  // 41: carillon.v1.SystemMessage.users_mentioned:type_name -> carillon.v1.UsersMentioned
+	6,   // 42: carillon.v1.SystemMessage.size:type_name -> carillon.v1.GroupSize
+	66,  // 43: carillon.v1.ConversationUpdated.update:type_name -> carillon.v1.ConversationUpdate
+	2,   // 44: carillon.v1.MemberRoleChanged.role:type_name -> carillon.v1.MemberRole
+	67,  // 45: carillon.v1.MessageDeleted.message:type_name -> carillon.v1.Message
+	67,  // 46: carillon.v1.MessageEdited.message:type_name -> carillon.v1.Message
+	1,   // 47: carillon.v1.SupportChanged.state:type_name -> carillon.v1.SupportState
+	300, // 48: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
+	3,   // 49: carillon.v1.ConversationUpdate.send_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 50: carillon.v1.ConversationUpdate.add_members_permission:type_name -> carillon.v1.GroupPermission
+	4,   // 51: carillon.v1.ConversationUpdate.history_visibility:type_name -> carillon.v1.HistoryVisibility
+	5,   // 52: carillon.v1.ConversationUpdate.join_rule:type_name -> carillon.v1.JoinRule
+	3,   // 53: carillon.v1.ConversationUpdate.mention_all_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 54: carillon.v1.ConversationUpdate.list_members_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 55: carillon.v1.ConversationUpdate.reply_permission:type_name -> carillon.v1.GroupPermission
+	30,  // 56: carillon.v1.Message.content:type_name -> carillon.v1.Content
+	48,  // 57: carillon.v1.Message.system:type_name -> carillon.v1.SystemMessage
+	68,  // 58: carillon.v1.Message.deletion:type_name -> carillon.v1.Deletion
+	69,  // 59: carillon.v1.Message.annotations:type_name -> carillon.v1.Annotations
+	19,  // 60: carillon.v1.Deletion.reason:type_name -> carillon.v1.Deletion.Reason
+	71,  // 61: carillon.v1.Annotations.reactions:type_name -> carillon.v1.Reaction
+	70,  // 62: carillon.v1.Annotations.thread:type_name -> carillon.v1.ThreadSummary
+	67,  // 63: carillon.v1.InboxEntry.message:type_name -> carillon.v1.Message
+	74,  // 64: carillon.v1.InboxEntry.state:type_name -> carillon.v1.ConversationState
+	73,  // 65: carillon.v1.InboxEntry.contact:type_name -> carillon.v1.Contact
+	8,   // 66: carillon.v1.Contact.state:type_name -> carillon.v1.ContactState
+	9,   // 67: carillon.v1.Contact.block_mode:type_name -> carillon.v1.BlockMode
+	75,  // 68: carillon.v1.ConversationState.notifications:type_name -> carillon.v1.NotificationSetting
+	76,  // 69: carillon.v1.ConversationState.draft:type_name -> carillon.v1.Draft
+	10,  // 70: carillon.v1.NotificationSetting.level:type_name -> carillon.v1.NotificationLevel
+	0,   // 71: carillon.v1.Conversation.kind:type_name -> carillon.v1.ConversationKind
+	301, // 72: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
+	3,   // 73: carillon.v1.Conversation.send_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 74: carillon.v1.Conversation.add_members_permission:type_name -> carillon.v1.GroupPermission
+	4,   // 75: carillon.v1.Conversation.history_visibility:type_name -> carillon.v1.HistoryVisibility
+	5,   // 76: carillon.v1.Conversation.join_rule:type_name -> carillon.v1.JoinRule
+	78,  // 77: carillon.v1.Conversation.support:type_name -> carillon.v1.SupportStatus
+	3,   // 78: carillon.v1.Conversation.mention_all_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 79: carillon.v1.Conversation.list_members_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 80: carillon.v1.Conversation.reply_permission:type_name -> carillon.v1.GroupPermission
+	67,  // 81: carillon.v1.Conversation.root:type_name -> carillon.v1.Message
+	1,   // 82: carillon.v1.SupportStatus.state:type_name -> carillon.v1.SupportState
+	2,   // 83: carillon.v1.Member.role:type_name -> carillon.v1.MemberRole
+	81,  // 84: carillon.v1.WebhookBatch.events:type_name -> carillon.v1.WebhookEvent
+	67,  // 85: carillon.v1.WebhookEvent.message_created:type_name -> carillon.v1.Message
+	86,  // 86: carillon.v1.WebhookEvent.message_missed:type_name -> carillon.v1.MissedMessage
+	84,  // 87: carillon.v1.WebhookEvent.message_read:type_name -> carillon.v1.ReadPosition
+	85,  // 88: carillon.v1.WebhookEvent.presence_changed:type_name -> carillon.v1.DevicePresence
+	83,  // 89: carillon.v1.WebhookEvent.message_annotated:type_name -> carillon.v1.AnnotationChange
+	222, // 90: carillon.v1.WebhookEvent.notification_created:type_name -> carillon.v1.NotificationCreated
+	206, // 91: carillon.v1.WebhookEvent.report_created:type_name -> carillon.v1.ReportCreated
+	82,  // 92: carillon.v1.WebhookEvent.test:type_name -> carillon.v1.WebhookTest
+	67,  // 93: carillon.v1.MissedMessage.message:type_name -> carillon.v1.Message
+	77,  // 94: carillon.v1.MissedMessage.conversation:type_name -> carillon.v1.Conversation
+	30,  // 95: carillon.v1.ReviewRequest.content:type_name -> carillon.v1.Content
+	11,  // 96: carillon.v1.ReviewRequest.kind:type_name -> carillon.v1.ReviewKind
+	88,  // 97: carillon.v1.ReviewRequest.texts:type_name -> carillon.v1.ReviewText
+	30,  // 98: carillon.v1.ReviewResponse.content:type_name -> carillon.v1.Content
+	92,  // 99: carillon.v1.ClientFrame.hello:type_name -> carillon.v1.Hello
+	116, // 100: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
+	91,  // 101: carillon.v1.ClientFrame.watch:type_name -> carillon.v1.Watch
+	220, // 102: carillon.v1.ClientFrame.activity:type_name -> carillon.v1.Activity
+	104, // 103: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
+	94,  // 104: carillon.v1.ClientFrame.cursor_ack:type_name -> carillon.v1.CursorAck
+	96,  // 105: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
+	108, // 106: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
+	172, // 107: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
+	106, // 108: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
+	111, // 109: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
+	72,  // 110: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
+	112, // 111: carillon.v1.ServerFrame.heartbeat_ack:type_name -> carillon.v1.HeartbeatAck
+	113, // 112: carillon.v1.ServerFrame.resync:type_name -> carillon.v1.Resync
+	114, // 113: carillon.v1.ServerFrame.disconnect:type_name -> carillon.v1.Disconnect
+	115, // 114: carillon.v1.ServerFrame.error:type_name -> carillon.v1.RequestError
+	104, // 115: carillon.v1.ServerFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
+	67,  // 116: carillon.v1.ServerFrame.timeline_message:type_name -> carillon.v1.Message
+	103, // 117: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
+	100, // 118: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
+	102, // 119: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
+	225, // 120: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
+	101, // 121: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
+	67,  // 122: carillon.v1.ServerFrame.live_message:type_name -> carillon.v1.Message
+	95,  // 123: carillon.v1.ServerFrame.mark_read_ack:type_name -> carillon.v1.MarkReadAck
+	98,  // 124: carillon.v1.ServerFrame.feed_changed:type_name -> carillon.v1.FeedChanged
+	99,  // 125: carillon.v1.ServerFrame.support_queue_changed:type_name -> carillon.v1.SupportQueueChanged
+	77,  // 126: carillon.v1.WatchAck.conversations:type_name -> carillon.v1.Conversation
+	67,  // 127: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
+	105, // 128: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
+	47,  // 129: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
+	118, // 130: carillon.v1.EphemeralEvent.partial:type_name -> carillon.v1.PartialMessage
+	110, // 131: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
+	107, // 132: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
+	109, // 133: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
+	20,  // 134: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
+	21,  // 135: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
+	107, // 136: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
+	302, // 137: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
+	30,  // 138: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
+	93,  // 139: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	118, // 140: carillon.v1.SendPartialMessageRequest.partial:type_name -> carillon.v1.PartialMessage
+	30,  // 141: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
+	127, // 142: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
+	30,  // 143: carillon.v1.Edit.content:type_name -> carillon.v1.Content
+	134, // 144: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
+	141, // 145: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
+	67,  // 146: carillon.v1.Pin.message:type_name -> carillon.v1.Message
+	74,  // 147: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
+	74,  // 148: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
+	148, // 149: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
+	150, // 150: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
+	67,  // 151: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
+	232, // 152: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
+	72,  // 153: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
+	74,  // 154: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
+	12,  // 155: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
+	0,   // 156: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
+	232, // 157: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
+	67,  // 158: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
+	232, // 159: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
+	74,  // 160: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
+	232, // 161: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
+	303, // 162: carillon.v1.ConversationSummary.attributes:type_name -> carillon.v1.ConversationSummary.AttributesEntry
+	67,  // 163: carillon.v1.ConversationSummary.root:type_name -> carillon.v1.Message
+	155, // 164: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
+	161, // 165: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
+	77,  // 166: carillon.v1.SearchPublicGroupsResponse.groups:type_name -> carillon.v1.Conversation
+	77,  // 167: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
+	232, // 168: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
+	13,  // 169: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
+	163, // 170: carillon.v1.SearchRequest.filter:type_name -> carillon.v1.SearchFilter
+	164, // 171: carillon.v1.SearchFilter.all_of:type_name -> carillon.v1.SearchFilters
+	164, // 172: carillon.v1.SearchFilter.any_of:type_name -> carillon.v1.SearchFilters
+	164, // 173: carillon.v1.SearchFilter.none_of:type_name -> carillon.v1.SearchFilters
+	165, // 174: carillon.v1.SearchFilter.attribute:type_name -> carillon.v1.AttributeFilter
+	167, // 175: carillon.v1.SearchFilter.sent:type_name -> carillon.v1.SentFilter
+	163, // 176: carillon.v1.SearchFilters.filters:type_name -> carillon.v1.SearchFilter
+	166, // 177: carillon.v1.AttributeFilter.range:type_name -> carillon.v1.AttributeRange
+	169, // 178: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
+	171, // 179: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
+	67,  // 180: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
+	170, // 181: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
+	75,  // 182: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
+	76,  // 183: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
+	74,  // 184: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
+	0,   // 185: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
+	66,  // 186: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	77,  // 187: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	77,  // 188: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	66,  // 189: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	77,  // 190: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	2,   // 191: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
+	77,  // 192: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
+	77,  // 193: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	77,  // 194: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	79,  // 195: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
+	232, // 196: carillon.v1.ListMembersResponse.profiles:type_name -> carillon.v1.Profile
+	73,  // 197: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
+	73,  // 198: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
+	197, // 199: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
+	73,  // 200: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
+	9,   // 201: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
+	73,  // 202: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
+	73,  // 203: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
+	14,  // 204: carillon.v1.CreateReportRequest.reason:type_name -> carillon.v1.ReportReason
+	203, // 205: carillon.v1.CreateReportRequest.unverified_texts:type_name -> carillon.v1.UnverifiedText
+	14,  // 206: carillon.v1.ReportCreated.reason:type_name -> carillon.v1.ReportReason
+	15,  // 207: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
+	73,  // 208: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
+	211, // 209: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
+	218, // 210: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
+	215, // 211: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
+	216, // 212: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
+	16,  // 213: carillon.v1.PushTarget.transport:type_name -> carillon.v1.PushTransport
+	219, // 214: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
+	22,  // 215: carillon.v1.PushResult.outcome:type_name -> carillon.v1.PushResult.Outcome
+	23,  // 216: carillon.v1.Notification.kind:type_name -> carillon.v1.Notification.Kind
+	0,   // 217: carillon.v1.Notification.conversation_kind:type_name -> carillon.v1.ConversationKind
+	221, // 218: carillon.v1.NotificationCreated.notification:type_name -> carillon.v1.Notification
+	225, // 219: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
+	233, // 220: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
+	232, // 221: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
+	232, // 222: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	232, // 223: carillon.v1.SearchProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	234, // 224: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
+	304, // 225: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
+	234, // 226: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
+	305, // 227: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
+	17,  // 228: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
+	17,  // 229: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
+	75,  // 230: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
+	235, // 231: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
+	236, // 232: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	236, // 233: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
+	236, // 234: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	77,  // 235: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	245, // 236: carillon.v1.ListBansResponse.bans:type_name -> carillon.v1.GroupBan
+	248, // 237: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
+	253, // 238: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
+	78,  // 239: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	78,  // 240: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	78,  // 241: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	1,   // 242: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
+	266, // 243: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
+	78,  // 244: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
+	67,  // 245: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
+	269, // 246: carillon.v1.ListFeedResponse.known_runs:type_name -> carillon.v1.KnownRun
+	5,   // 247: carillon.v1.Author.join_rule:type_name -> carillon.v1.JoinRule
+	18,  // 248: carillon.v1.Author.state:type_name -> carillon.v1.FollowState
+	270, // 249: carillon.v1.FollowResponse.author:type_name -> carillon.v1.Author
+	270, // 250: carillon.v1.UnfollowResponse.author:type_name -> carillon.v1.Author
+	270, // 251: carillon.v1.GetAuthorResponse.author:type_name -> carillon.v1.Author
+	30,  // 252: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
+	93,  // 253: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	289, // 254: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
+	30,  // 255: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
+	93,  // 256: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
+	306, // 257: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
+	110, // 258: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
+	0,   // 259: carillon.v1.GetServerInfoResponse.reserved_kinds:type_name -> carillon.v1.ConversationKind
+	24,  // 260: carillon.v1.MethodPolicy.audit:type_name -> carillon.v1.MethodPolicy.AuditClass
+	25,  // 261: carillon.v1.MethodPolicy.console:type_name -> carillon.v1.MethodPolicy.ConsoleRole
+	29,  // 262: carillon.v1.MethodPolicy.rights:type_name -> carillon.v1.MethodPolicy.Rights
+	26,  // 263: carillon.v1.MethodPolicy.content:type_name -> carillon.v1.MethodPolicy.Content
+	27,  // 264: carillon.v1.MethodPolicy.quota:type_name -> carillon.v1.MethodPolicy.Quota
+	28,  // 265: carillon.v1.MethodPolicy.exempt:type_name -> carillon.v1.MethodPolicy.Exempt
+	307, // 266: carillon.v1.policy:extendee -> google.protobuf.MethodOptions
+	298, // 267: carillon.v1.policy:type_name -> carillon.v1.MethodPolicy
+	90,  // 268: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
+	116, // 269: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
+	119, // 270: carillon.v1.Chat.SendPartialMessage:input_type -> carillon.v1.SendPartialMessageRequest
+	121, // 271: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
+	123, // 272: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
+	125, // 273: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
+	128, // 274: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
+	130, // 275: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
+	132, // 276: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
+	135, // 277: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
+	137, // 278: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
+	139, // 279: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
+	142, // 280: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
+	144, // 281: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
+	146, // 282: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
+	149, // 283: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
+	162, // 284: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
+	157, // 285: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
+	159, // 286: carillon.v1.Chat.SearchPublicGroups:input_type -> carillon.v1.SearchPublicGroupsRequest
+	152, // 287: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
+	154, // 288: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
+	172, // 289: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
+	174, // 290: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
+	176, // 291: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
+	178, // 292: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
+	180, // 293: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
+	182, // 294: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
+	186, // 295: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
+	188, // 296: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
+	184, // 297: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
+	190, // 298: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
+	241, // 299: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
+	246, // 300: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
+	243, // 301: carillon.v1.Chat.ListBans:input_type -> carillon.v1.ListBansRequest
+	249, // 302: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
+	251, // 303: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
+	254, // 304: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
+	256, // 305: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
+	258, // 306: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
+	260, // 307: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
+	262, // 308: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
+	264, // 309: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
+	267, // 310: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
+	271, // 311: carillon.v1.Chat.Follow:input_type -> carillon.v1.FollowRequest
+	273, // 312: carillon.v1.Chat.Unfollow:input_type -> carillon.v1.UnfollowRequest
+	275, // 313: carillon.v1.Chat.AddFollowers:input_type -> carillon.v1.AddFollowersRequest
+	277, // 314: carillon.v1.Chat.RemoveFollowers:input_type -> carillon.v1.RemoveFollowersRequest
+	279, // 315: carillon.v1.Chat.ListFollowers:input_type -> carillon.v1.ListFollowersRequest
+	281, // 316: carillon.v1.Chat.ListFollowing:input_type -> carillon.v1.ListFollowingRequest
+	283, // 317: carillon.v1.Chat.GetAuthor:input_type -> carillon.v1.GetAuthorRequest
+	285, // 318: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
+	287, // 319: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
+	290, // 320: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
+	192, // 321: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
+	194, // 322: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
+	196, // 323: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
+	199, // 324: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
+	201, // 325: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
+	204, // 326: carillon.v1.Chat.CreateReport:input_type -> carillon.v1.CreateReportRequest
+	207, // 327: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
+	209, // 328: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
+	212, // 329: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
+	214, // 330: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
+	223, // 331: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
+	226, // 332: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
+	237, // 333: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
+	239, // 334: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
+	228, // 335: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
+	230, // 336: carillon.v1.Chat.SearchProfiles:input_type -> carillon.v1.SearchProfilesRequest
+	292, // 337: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
+	294, // 338: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
+	296, // 339: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
+	97,  // 340: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
+	117, // 341: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
+	120, // 342: carillon.v1.Chat.SendPartialMessage:output_type -> carillon.v1.SendPartialMessageResponse
+	122, // 343: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
+	124, // 344: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
+	126, // 345: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
+	129, // 346: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
+	131, // 347: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
+	133, // 348: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
+	136, // 349: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
+	138, // 350: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
+	140, // 351: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
+	143, // 352: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
+	145, // 353: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
+	147, // 354: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
+	151, // 355: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
+	168, // 356: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
+	158, // 357: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
+	160, // 358: carillon.v1.Chat.SearchPublicGroups:output_type -> carillon.v1.SearchPublicGroupsResponse
+	153, // 359: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
+	156, // 360: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
+	173, // 361: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
+	175, // 362: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
+	177, // 363: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
+	179, // 364: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
+	181, // 365: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
+	183, // 366: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
+	187, // 367: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
+	189, // 368: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
+	185, // 369: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
+	191, // 370: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
+	242, // 371: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
+	247, // 372: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
+	244, // 373: carillon.v1.Chat.ListBans:output_type -> carillon.v1.ListBansResponse
+	250, // 374: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
+	252, // 375: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
+	255, // 376: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
+	257, // 377: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
+	259, // 378: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
+	261, // 379: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
+	263, // 380: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
+	265, // 381: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
+	268, // 382: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
+	272, // 383: carillon.v1.Chat.Follow:output_type -> carillon.v1.FollowResponse
+	274, // 384: carillon.v1.Chat.Unfollow:output_type -> carillon.v1.UnfollowResponse
+	276, // 385: carillon.v1.Chat.AddFollowers:output_type -> carillon.v1.AddFollowersResponse
+	278, // 386: carillon.v1.Chat.RemoveFollowers:output_type -> carillon.v1.RemoveFollowersResponse
+	280, // 387: carillon.v1.Chat.ListFollowers:output_type -> carillon.v1.ListFollowersResponse
+	282, // 388: carillon.v1.Chat.ListFollowing:output_type -> carillon.v1.ListFollowingResponse
+	284, // 389: carillon.v1.Chat.GetAuthor:output_type -> carillon.v1.GetAuthorResponse
+	286, // 390: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
+	288, // 391: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
+	291, // 392: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
+	193, // 393: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
+	195, // 394: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
+	198, // 395: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
+	200, // 396: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
+	202, // 397: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
+	205, // 398: carillon.v1.Chat.CreateReport:output_type -> carillon.v1.CreateReportResponse
+	208, // 399: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
+	210, // 400: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
+	213, // 401: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
+	217, // 402: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
+	224, // 403: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
+	227, // 404: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
+	238, // 405: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
+	240, // 406: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
+	229, // 407: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
+	231, // 408: carillon.v1.Chat.SearchProfiles:output_type -> carillon.v1.SearchProfilesResponse
+	293, // 409: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
+	295, // 410: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
+	297, // 411: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
+	340, // [340:412] is the sub-list for method output_type
+	268, // [268:340] is the sub-list for method input_type
+	267, // [267:268] is the sub-list for extension type_name
+	266, // [266:267] is the sub-list for extension extendee
+	0,   // [0:266] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_chat_proto_init() }
@@ -23624,15 +23740,16 @@ func file_carillon_v1_chat_proto_init() {
 		(*SystemMessage_SupportChanged)(nil),
 		(*SystemMessage_MembersInvited)(nil),
 		(*SystemMessage_InvitationsEnded)(nil),
+		(*SystemMessage_UsersMentioned)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[35].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[36].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[36].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[37].OneofWrappers = []any{
 		(*Message_Content)(nil),
 		(*Message_System)(nil),
 		(*Message_Deletion)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[40].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[50].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[41].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[51].OneofWrappers = []any{
 		(*WebhookEvent_MessageCreated)(nil),
 		(*WebhookEvent_MessageMissed)(nil),
 		(*WebhookEvent_MessageRead)(nil),
@@ -23642,12 +23759,12 @@ func file_carillon_v1_chat_proto_init() {
 		(*WebhookEvent_ReportCreated)(nil),
 		(*WebhookEvent_Test)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[52].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[53].OneofWrappers = []any{
 		(*AnnotationChange_ReactionAdded)(nil),
 		(*AnnotationChange_ReactionDeleted)(nil),
 		(*AnnotationChange_Pinned)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[59].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[60].OneofWrappers = []any{
 		(*ClientFrame_Hello)(nil),
 		(*ClientFrame_Send)(nil),
 		(*ClientFrame_Watch)(nil),
@@ -23658,8 +23775,8 @@ func file_carillon_v1_chat_proto_init() {
 		(*ClientFrame_RoundTrips)(nil),
 		(*ClientFrame_MarkRead)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[61].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[66].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[62].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[67].OneofWrappers = []any{
 		(*ServerFrame_Welcome)(nil),
 		(*ServerFrame_SendAck)(nil),
 		(*ServerFrame_InboxEntry)(nil),
@@ -23679,7 +23796,7 @@ func file_carillon_v1_chat_proto_init() {
 		(*ServerFrame_FeedChanged)(nil),
 		(*ServerFrame_SupportQueueChanged)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[73].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[74].OneofWrappers = []any{
 		(*EphemeralEvent_Typing)(nil),
 		(*EphemeralEvent_ReadSeq)(nil),
 		(*EphemeralEvent_Custom)(nil),
@@ -23687,19 +23804,19 @@ func file_carillon_v1_chat_proto_init() {
 		(*EphemeralEvent_Partial)(nil),
 		(*EphemeralEvent_StopClientMessageId)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[84].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[118].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[85].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[119].OneofWrappers = []any{
 		(*ListMessagesRequest_BeforeSeq)(nil),
 		(*ListMessagesRequest_AfterSeq)(nil),
 		(*ListMessagesRequest_AroundSeq)(nil),
 		(*ListMessagesRequest_ChangedAfterRevision)(nil),
 		(*ListMessagesRequest_Seqs)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[123].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[124].OneofWrappers = []any{
 		(*ListConversationsRequest_Filter)(nil),
 		(*ListConversationsRequest_ChangedAfter)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[132].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[133].OneofWrappers = []any{
 		(*SearchFilter_AllOf)(nil),
 		(*SearchFilter_AnyOf)(nil),
 		(*SearchFilter_NoneOf)(nil),
@@ -23708,41 +23825,41 @@ func file_carillon_v1_chat_proto_init() {
 		(*SearchFilter_SenderId)(nil),
 		(*SearchFilter_Sent)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[134].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[135].OneofWrappers = []any{
 		(*AttributeFilter_Equals)(nil),
 		(*AttributeFilter_Prefix)(nil),
 		(*AttributeFilter_Range)(nil),
 		(*AttributeFilter_Words)(nil),
 		(*AttributeFilter_Exists)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[143].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[148].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[153].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[144].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[149].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[154].OneofWrappers = []any{
 		(*UpdateMemberRequest_Role)(nil),
 		(*UpdateMemberRequest_MuteSeconds)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[165].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[183].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[166].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[184].OneofWrappers = []any{
 		(*SetPushTargetRequest_Apns)(nil),
 		(*SetPushTargetRequest_Fcm)(nil),
 		(*SetPushTargetRequest_WebPushUrl)(nil),
 		(*SetPushTargetRequest_WebhookToken)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[185].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[186].OneofWrappers = []any{
 		(*Fcm_Fid)(nil),
 		(*Fcm_Token)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[190].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[202].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[205].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[267].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[191].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[203].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[206].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[268].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_chat_proto_rawDesc), len(file_carillon_v1_chat_proto_rawDesc)),
 			NumEnums:      30,
-			NumMessages:   276,
+			NumMessages:   277,
 			NumExtensions: 1,
 			NumServices:   1,
 		},

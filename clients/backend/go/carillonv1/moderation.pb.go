@@ -136,7 +136,7 @@ func (x Filter_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Filter_Action.Descriptor instead.
 func (Filter_Action) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{20, 0}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{21, 0}
 }
 
 type ModerateGroupRequest struct {
@@ -466,7 +466,10 @@ type Report struct {
 	// The profile of the reported user when the report was created; absent once the user is erased.
 	Profile *Profile `protobuf:"bytes,9,opt,name=profile,proto3" json:"profile,omitempty"`
 	// The decision; absent while the report is open.
-	Resolution    *ReportResolution `protobuf:"bytes,10,opt,name=resolution,proto3" json:"resolution,omitempty"`
+	Resolution *ReportResolution `protobuf:"bytes,10,opt,name=resolution,proto3" json:"resolution,omitempty"`
+	// The group when the report was created, if a user has reported none of its messages. Absent once
+	// an author of its texts is erased.
+	Group         *ReportedGroup `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -571,6 +574,86 @@ func (x *Report) GetResolution() *ReportResolution {
 	return nil
 }
 
+func (x *Report) GetGroup() *ReportedGroup {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+// The copy of a reported group.
+type ReportedGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// URL of its picture.
+	AvatarUrl string `protobuf:"bytes,2,opt,name=avatar_url,json=avatarUrl,proto3" json:"avatar_url,omitempty"`
+	// Its announcement.
+	Announcement string `protobuf:"bytes,3,opt,name=announcement,proto3" json:"announcement,omitempty"`
+	// Its attributes.
+	Attributes    map[string]string `protobuf:"bytes,4,rep,name=attributes,proto3" json:"attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportedGroup) Reset() {
+	*x = ReportedGroup{}
+	mi := &file_carillon_v1_moderation_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportedGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportedGroup) ProtoMessage() {}
+
+func (x *ReportedGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_moderation_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportedGroup.ProtoReflect.Descriptor instead.
+func (*ReportedGroup) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ReportedGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ReportedGroup) GetAvatarUrl() string {
+	if x != nil {
+		return x.AvatarUrl
+	}
+	return ""
+}
+
+func (x *ReportedGroup) GetAnnouncement() string {
+	if x != nil {
+		return x.Announcement
+	}
+	return ""
+}
+
+func (x *ReportedGroup) GetAttributes() map[string]string {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
+}
+
 // What one reporter has stated.
 type ReportStatement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -590,7 +673,7 @@ type ReportStatement struct {
 
 func (x *ReportStatement) Reset() {
 	*x = ReportStatement{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[5]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -602,7 +685,7 @@ func (x *ReportStatement) String() string {
 func (*ReportStatement) ProtoMessage() {}
 
 func (x *ReportStatement) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[5]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -615,7 +698,7 @@ func (x *ReportStatement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportStatement.ProtoReflect.Descriptor instead.
 func (*ReportStatement) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{5}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReportStatement) GetReporterId() string {
@@ -656,7 +739,8 @@ func (x *ReportStatement) GetCreatedAtMs() int64 {
 // The copy of a reported message. It stays when the message is edited or deleted, or expires.
 type ReportedMessage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The message when it was last reported, without reactions.
+	// The message when it was last reported, without reactions. A repost has a copy of its `original`,
+	// unless that was deleted before, or its author is erased.
 	Message *Message `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
 	// Its earlier contents, oldest first.
 	Edits []*Edit `protobuf:"bytes,2,rep,name=edits,proto3" json:"edits,omitempty"`
@@ -668,7 +752,7 @@ type ReportedMessage struct {
 
 func (x *ReportedMessage) Reset() {
 	*x = ReportedMessage{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[6]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -680,7 +764,7 @@ func (x *ReportedMessage) String() string {
 func (*ReportedMessage) ProtoMessage() {}
 
 func (x *ReportedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[6]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -693,7 +777,7 @@ func (x *ReportedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportedMessage.ProtoReflect.Descriptor instead.
 func (*ReportedMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{6}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReportedMessage) GetMessage() *Message {
@@ -728,7 +812,7 @@ type ReadMediaRequest struct {
 
 func (x *ReadMediaRequest) Reset() {
 	*x = ReadMediaRequest{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[7]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -740,7 +824,7 @@ func (x *ReadMediaRequest) String() string {
 func (*ReadMediaRequest) ProtoMessage() {}
 
 func (x *ReadMediaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[7]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -753,7 +837,7 @@ func (x *ReadMediaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMediaRequest.ProtoReflect.Descriptor instead.
 func (*ReadMediaRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{7}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadMediaRequest) GetUrls() []string {
@@ -775,7 +859,7 @@ type ReadMediaResponse struct {
 
 func (x *ReadMediaResponse) Reset() {
 	*x = ReadMediaResponse{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[8]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -787,7 +871,7 @@ func (x *ReadMediaResponse) String() string {
 func (*ReadMediaResponse) ProtoMessage() {}
 
 func (x *ReadMediaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[8]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -800,7 +884,7 @@ func (x *ReadMediaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMediaResponse.ProtoReflect.Descriptor instead.
 func (*ReadMediaResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{8}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadMediaResponse) GetUrls() []string {
@@ -828,7 +912,7 @@ type DeleteMediaRequest struct {
 
 func (x *DeleteMediaRequest) Reset() {
 	*x = DeleteMediaRequest{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[9]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -840,7 +924,7 @@ func (x *DeleteMediaRequest) String() string {
 func (*DeleteMediaRequest) ProtoMessage() {}
 
 func (x *DeleteMediaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[9]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -853,7 +937,7 @@ func (x *DeleteMediaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMediaRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMediaRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{9}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeleteMediaRequest) GetUrls() []string {
@@ -873,7 +957,7 @@ type DeleteMediaResponse struct {
 
 func (x *DeleteMediaResponse) Reset() {
 	*x = DeleteMediaResponse{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[10]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -885,7 +969,7 @@ func (x *DeleteMediaResponse) String() string {
 func (*DeleteMediaResponse) ProtoMessage() {}
 
 func (x *DeleteMediaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[10]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -898,7 +982,7 @@ func (x *DeleteMediaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMediaResponse.ProtoReflect.Descriptor instead.
 func (*DeleteMediaResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{10}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteMediaResponse) GetDeletedCount() uint32 {
@@ -927,7 +1011,7 @@ type ReportResolution struct {
 
 func (x *ReportResolution) Reset() {
 	*x = ReportResolution{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[11]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -939,7 +1023,7 @@ func (x *ReportResolution) String() string {
 func (*ReportResolution) ProtoMessage() {}
 
 func (x *ReportResolution) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[11]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -952,7 +1036,7 @@ func (x *ReportResolution) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResolution.ProtoReflect.Descriptor instead.
 func (*ReportResolution) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{11}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReportResolution) GetDecision() ReportDecision {
@@ -1014,7 +1098,7 @@ type ListReportsRequest struct {
 
 func (x *ListReportsRequest) Reset() {
 	*x = ListReportsRequest{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[12]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1026,7 +1110,7 @@ func (x *ListReportsRequest) String() string {
 func (*ListReportsRequest) ProtoMessage() {}
 
 func (x *ListReportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[12]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1039,7 +1123,7 @@ func (x *ListReportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReportsRequest.ProtoReflect.Descriptor instead.
 func (*ListReportsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{12}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListReportsRequest) GetResolved() bool {
@@ -1104,7 +1188,7 @@ type ListReportsResponse struct {
 
 func (x *ListReportsResponse) Reset() {
 	*x = ListReportsResponse{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[13]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1116,7 +1200,7 @@ func (x *ListReportsResponse) String() string {
 func (*ListReportsResponse) ProtoMessage() {}
 
 func (x *ListReportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[13]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1129,7 +1213,7 @@ func (x *ListReportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReportsResponse.ProtoReflect.Descriptor instead.
 func (*ListReportsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{13}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListReportsResponse) GetReports() []*Report {
@@ -1164,7 +1248,7 @@ type ResolveReportRequest struct {
 
 func (x *ResolveReportRequest) Reset() {
 	*x = ResolveReportRequest{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[14]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1176,7 +1260,7 @@ func (x *ResolveReportRequest) String() string {
 func (*ResolveReportRequest) ProtoMessage() {}
 
 func (x *ResolveReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[14]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1189,7 +1273,7 @@ func (x *ResolveReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveReportRequest.ProtoReflect.Descriptor instead.
 func (*ResolveReportRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{14}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ResolveReportRequest) GetReportId() string {
@@ -1232,7 +1316,7 @@ type ResolveReportResponse struct {
 
 func (x *ResolveReportResponse) Reset() {
 	*x = ResolveReportResponse{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[15]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1244,7 +1328,7 @@ func (x *ResolveReportResponse) String() string {
 func (*ResolveReportResponse) ProtoMessage() {}
 
 func (x *ResolveReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[15]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1257,7 +1341,7 @@ func (x *ResolveReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveReportResponse.ProtoReflect.Descriptor instead.
 func (*ResolveReportResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{15}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ResolveReportResponse) GetResolution() *ReportResolution {
@@ -1301,7 +1385,7 @@ type ReadMessagesRequest struct {
 
 func (x *ReadMessagesRequest) Reset() {
 	*x = ReadMessagesRequest{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[16]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1397,7 @@ func (x *ReadMessagesRequest) String() string {
 func (*ReadMessagesRequest) ProtoMessage() {}
 
 func (x *ReadMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[16]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1410,7 @@ func (x *ReadMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ReadMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{16}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReadMessagesRequest) GetConversationId() string {
@@ -1428,7 +1512,7 @@ type ReadMessagesResponse struct {
 
 func (x *ReadMessagesResponse) Reset() {
 	*x = ReadMessagesResponse{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[17]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1440,7 +1524,7 @@ func (x *ReadMessagesResponse) String() string {
 func (*ReadMessagesResponse) ProtoMessage() {}
 
 func (x *ReadMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[17]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1453,7 +1537,7 @@ func (x *ReadMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ReadMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{17}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReadMessagesResponse) GetMessages() []*Message {
@@ -1496,7 +1580,7 @@ type DeleteMessagesRequest struct {
 
 func (x *DeleteMessagesRequest) Reset() {
 	*x = DeleteMessagesRequest{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[18]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1508,7 +1592,7 @@ func (x *DeleteMessagesRequest) String() string {
 func (*DeleteMessagesRequest) ProtoMessage() {}
 
 func (x *DeleteMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[18]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1521,7 +1605,7 @@ func (x *DeleteMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMessagesRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{18}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeleteMessagesRequest) GetConversationId() string {
@@ -1586,7 +1670,7 @@ type DeleteMessagesResponse struct {
 
 func (x *DeleteMessagesResponse) Reset() {
 	*x = DeleteMessagesResponse{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[19]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1598,7 +1682,7 @@ func (x *DeleteMessagesResponse) String() string {
 func (*DeleteMessagesResponse) ProtoMessage() {}
 
 func (x *DeleteMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[19]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1611,7 +1695,7 @@ func (x *DeleteMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMessagesResponse.ProtoReflect.Descriptor instead.
 func (*DeleteMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{19}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeleteMessagesResponse) GetDeletedMessages() uint32 {
@@ -1667,7 +1751,7 @@ type Filter struct {
 
 func (x *Filter) Reset() {
 	*x = Filter{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[20]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1679,7 +1763,7 @@ func (x *Filter) String() string {
 func (*Filter) ProtoMessage() {}
 
 func (x *Filter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[20]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1692,7 +1776,7 @@ func (x *Filter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filter.ProtoReflect.Descriptor instead.
 func (*Filter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{20}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Filter) GetPattern() isFilter_Pattern {
@@ -1753,7 +1837,7 @@ type GetFiltersRequest struct {
 
 func (x *GetFiltersRequest) Reset() {
 	*x = GetFiltersRequest{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[21]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1765,7 +1849,7 @@ func (x *GetFiltersRequest) String() string {
 func (*GetFiltersRequest) ProtoMessage() {}
 
 func (x *GetFiltersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[21]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1778,7 +1862,7 @@ func (x *GetFiltersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetFiltersRequest.ProtoReflect.Descriptor instead.
 func (*GetFiltersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{22}
 }
 
 type GetFiltersResponse struct {
@@ -1792,7 +1876,7 @@ type GetFiltersResponse struct {
 
 func (x *GetFiltersResponse) Reset() {
 	*x = GetFiltersResponse{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[22]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +1888,7 @@ func (x *GetFiltersResponse) String() string {
 func (*GetFiltersResponse) ProtoMessage() {}
 
 func (x *GetFiltersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[22]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +1901,7 @@ func (x *GetFiltersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetFiltersResponse.ProtoReflect.Descriptor instead.
 func (*GetFiltersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{22}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetFiltersResponse) GetFilters() []*Filter {
@@ -1841,7 +1925,7 @@ type UpdateFiltersRequest struct {
 
 func (x *UpdateFiltersRequest) Reset() {
 	*x = UpdateFiltersRequest{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[23]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1853,7 +1937,7 @@ func (x *UpdateFiltersRequest) String() string {
 func (*UpdateFiltersRequest) ProtoMessage() {}
 
 func (x *UpdateFiltersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[23]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1866,7 +1950,7 @@ func (x *UpdateFiltersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateFiltersRequest.ProtoReflect.Descriptor instead.
 func (*UpdateFiltersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{23}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *UpdateFiltersRequest) GetFilters() []*Filter {
@@ -1900,7 +1984,7 @@ type UpdateFiltersResponse struct {
 
 func (x *UpdateFiltersResponse) Reset() {
 	*x = UpdateFiltersResponse{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[24]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1912,7 +1996,7 @@ func (x *UpdateFiltersResponse) String() string {
 func (*UpdateFiltersResponse) ProtoMessage() {}
 
 func (x *UpdateFiltersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[24]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1925,7 +2009,7 @@ func (x *UpdateFiltersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateFiltersResponse.ProtoReflect.Descriptor instead.
 func (*UpdateFiltersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{24}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UpdateFiltersResponse) GetFilterCount() uint32 {
@@ -1947,7 +2031,7 @@ type TestFiltersRequest struct {
 
 func (x *TestFiltersRequest) Reset() {
 	*x = TestFiltersRequest{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[25]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1959,7 +2043,7 @@ func (x *TestFiltersRequest) String() string {
 func (*TestFiltersRequest) ProtoMessage() {}
 
 func (x *TestFiltersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[25]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1972,7 +2056,7 @@ func (x *TestFiltersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestFiltersRequest.ProtoReflect.Descriptor instead.
 func (*TestFiltersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{25}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TestFiltersRequest) GetText() string {
@@ -2003,7 +2087,7 @@ type TestFiltersResponse struct {
 
 func (x *TestFiltersResponse) Reset() {
 	*x = TestFiltersResponse{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[26]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2015,7 +2099,7 @@ func (x *TestFiltersResponse) String() string {
 func (*TestFiltersResponse) ProtoMessage() {}
 
 func (x *TestFiltersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[26]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2028,7 +2112,7 @@ func (x *TestFiltersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestFiltersResponse.ProtoReflect.Descriptor instead.
 func (*TestFiltersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{26}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TestFiltersResponse) GetMatches() []*FilterMatch {
@@ -2067,7 +2151,7 @@ type FilterMatch struct {
 
 func (x *FilterMatch) Reset() {
 	*x = FilterMatch{}
-	mi := &file_carillon_v1_moderation_proto_msgTypes[27]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2163,7 @@ func (x *FilterMatch) String() string {
 func (*FilterMatch) ProtoMessage() {}
 
 func (x *FilterMatch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_moderation_proto_msgTypes[27]
+	mi := &file_carillon_v1_moderation_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2176,7 @@ func (x *FilterMatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilterMatch.ProtoReflect.Descriptor instead.
 func (*FilterMatch) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{27}
+	return file_carillon_v1_moderation_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FilterMatch) GetFilter() *Filter {
@@ -2139,7 +2223,7 @@ const file_carillon_v1_moderation_proto_rawDesc = "" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12!\n" +
 	"\fmute_seconds\x18\x02 \x01(\rR\vmuteSeconds\"V\n" +
 	"\x15ModerateGroupResponse\x12=\n" +
-	"\fconversation\x18\x01 \x01(\v2\x19.carillon.v1.ConversationR\fconversation\"\xcc\x03\n" +
+	"\fconversation\x18\x01 \x01(\v2\x19.carillon.v1.ConversationR\fconversation\"\xfe\x03\n" +
 	"\x06Report\x12\x1b\n" +
 	"\treport_id\x18\x01 \x01(\tR\breportId\x12'\n" +
 	"\x0fconversation_id\x18\x02 \x01(\tR\x0econversationId\x12\x17\n" +
@@ -2155,7 +2239,19 @@ const file_carillon_v1_moderation_proto_rawDesc = "" +
 	"\n" +
 	"resolution\x18\n" +
 	" \x01(\v2\x1d.carillon.v1.ReportResolutionR\n" +
-	"resolution\"\xeb\x01\n" +
+	"resolution\x120\n" +
+	"\x05group\x18\v \x01(\v2\x1a.carillon.v1.ReportedGroupR\x05group\"\xf1\x01\n" +
+	"\rReportedGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"avatar_url\x18\x02 \x01(\tR\tavatarUrl\x12\"\n" +
+	"\fannouncement\x18\x03 \x01(\tR\fannouncement\x12J\n" +
+	"\n" +
+	"attributes\x18\x04 \x03(\v2*.carillon.v1.ReportedGroup.AttributesEntryR\n" +
+	"attributes\x1a=\n" +
+	"\x0fAttributesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xeb\x01\n" +
 	"\x0fReportStatement\x12\x1f\n" +
 	"\vreporter_id\x18\x01 \x01(\tR\n" +
 	"reporterId\x121\n" +
@@ -2300,7 +2396,7 @@ func file_carillon_v1_moderation_proto_rawDescGZIP() []byte {
 }
 
 var file_carillon_v1_moderation_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_carillon_v1_moderation_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_carillon_v1_moderation_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_carillon_v1_moderation_proto_goTypes = []any{
 	(ReportDecision)(0),            // 0: carillon.v1.ReportDecision
 	(Filter_Action)(0),             // 1: carillon.v1.Filter.Action
@@ -2309,87 +2405,91 @@ var file_carillon_v1_moderation_proto_goTypes = []any{
 	(*MemberMute)(nil),             // 4: carillon.v1.MemberMute
 	(*ModerateGroupResponse)(nil),  // 5: carillon.v1.ModerateGroupResponse
 	(*Report)(nil),                 // 6: carillon.v1.Report
-	(*ReportStatement)(nil),        // 7: carillon.v1.ReportStatement
-	(*ReportedMessage)(nil),        // 8: carillon.v1.ReportedMessage
-	(*ReadMediaRequest)(nil),       // 9: carillon.v1.ReadMediaRequest
-	(*ReadMediaResponse)(nil),      // 10: carillon.v1.ReadMediaResponse
-	(*DeleteMediaRequest)(nil),     // 11: carillon.v1.DeleteMediaRequest
-	(*DeleteMediaResponse)(nil),    // 12: carillon.v1.DeleteMediaResponse
-	(*ReportResolution)(nil),       // 13: carillon.v1.ReportResolution
-	(*ListReportsRequest)(nil),     // 14: carillon.v1.ListReportsRequest
-	(*ListReportsResponse)(nil),    // 15: carillon.v1.ListReportsResponse
-	(*ResolveReportRequest)(nil),   // 16: carillon.v1.ResolveReportRequest
-	(*ResolveReportResponse)(nil),  // 17: carillon.v1.ResolveReportResponse
-	(*ReadMessagesRequest)(nil),    // 18: carillon.v1.ReadMessagesRequest
-	(*ReadMessagesResponse)(nil),   // 19: carillon.v1.ReadMessagesResponse
-	(*DeleteMessagesRequest)(nil),  // 20: carillon.v1.DeleteMessagesRequest
-	(*DeleteMessagesResponse)(nil), // 21: carillon.v1.DeleteMessagesResponse
-	(*Filter)(nil),                 // 22: carillon.v1.Filter
-	(*GetFiltersRequest)(nil),      // 23: carillon.v1.GetFiltersRequest
-	(*GetFiltersResponse)(nil),     // 24: carillon.v1.GetFiltersResponse
-	(*UpdateFiltersRequest)(nil),   // 25: carillon.v1.UpdateFiltersRequest
-	(*UpdateFiltersResponse)(nil),  // 26: carillon.v1.UpdateFiltersResponse
-	(*TestFiltersRequest)(nil),     // 27: carillon.v1.TestFiltersRequest
-	(*TestFiltersResponse)(nil),    // 28: carillon.v1.TestFiltersResponse
-	(*FilterMatch)(nil),            // 29: carillon.v1.FilterMatch
-	(*Conversation)(nil),           // 30: carillon.v1.Conversation
-	(ReportReason)(0),              // 31: carillon.v1.ReportReason
-	(*Profile)(nil),                // 32: carillon.v1.Profile
-	(*UnverifiedText)(nil),         // 33: carillon.v1.UnverifiedText
-	(*Message)(nil),                // 34: carillon.v1.Message
-	(*Edit)(nil),                   // 35: carillon.v1.Edit
+	(*ReportedGroup)(nil),          // 7: carillon.v1.ReportedGroup
+	(*ReportStatement)(nil),        // 8: carillon.v1.ReportStatement
+	(*ReportedMessage)(nil),        // 9: carillon.v1.ReportedMessage
+	(*ReadMediaRequest)(nil),       // 10: carillon.v1.ReadMediaRequest
+	(*ReadMediaResponse)(nil),      // 11: carillon.v1.ReadMediaResponse
+	(*DeleteMediaRequest)(nil),     // 12: carillon.v1.DeleteMediaRequest
+	(*DeleteMediaResponse)(nil),    // 13: carillon.v1.DeleteMediaResponse
+	(*ReportResolution)(nil),       // 14: carillon.v1.ReportResolution
+	(*ListReportsRequest)(nil),     // 15: carillon.v1.ListReportsRequest
+	(*ListReportsResponse)(nil),    // 16: carillon.v1.ListReportsResponse
+	(*ResolveReportRequest)(nil),   // 17: carillon.v1.ResolveReportRequest
+	(*ResolveReportResponse)(nil),  // 18: carillon.v1.ResolveReportResponse
+	(*ReadMessagesRequest)(nil),    // 19: carillon.v1.ReadMessagesRequest
+	(*ReadMessagesResponse)(nil),   // 20: carillon.v1.ReadMessagesResponse
+	(*DeleteMessagesRequest)(nil),  // 21: carillon.v1.DeleteMessagesRequest
+	(*DeleteMessagesResponse)(nil), // 22: carillon.v1.DeleteMessagesResponse
+	(*Filter)(nil),                 // 23: carillon.v1.Filter
+	(*GetFiltersRequest)(nil),      // 24: carillon.v1.GetFiltersRequest
+	(*GetFiltersResponse)(nil),     // 25: carillon.v1.GetFiltersResponse
+	(*UpdateFiltersRequest)(nil),   // 26: carillon.v1.UpdateFiltersRequest
+	(*UpdateFiltersResponse)(nil),  // 27: carillon.v1.UpdateFiltersResponse
+	(*TestFiltersRequest)(nil),     // 28: carillon.v1.TestFiltersRequest
+	(*TestFiltersResponse)(nil),    // 29: carillon.v1.TestFiltersResponse
+	(*FilterMatch)(nil),            // 30: carillon.v1.FilterMatch
+	nil,                            // 31: carillon.v1.ReportedGroup.AttributesEntry
+	(*Conversation)(nil),           // 32: carillon.v1.Conversation
+	(ReportReason)(0),              // 33: carillon.v1.ReportReason
+	(*Profile)(nil),                // 34: carillon.v1.Profile
+	(*UnverifiedText)(nil),         // 35: carillon.v1.UnverifiedText
+	(*Message)(nil),                // 36: carillon.v1.Message
+	(*Edit)(nil),                   // 37: carillon.v1.Edit
 }
 var file_carillon_v1_moderation_proto_depIdxs = []int32{
 	3,  // 0: carillon.v1.ModerateGroupRequest.remove:type_name -> carillon.v1.MemberRemoval
 	4,  // 1: carillon.v1.ModerateGroupRequest.mute:type_name -> carillon.v1.MemberMute
-	30, // 2: carillon.v1.ModerateGroupResponse.conversation:type_name -> carillon.v1.Conversation
-	31, // 3: carillon.v1.Report.reason:type_name -> carillon.v1.ReportReason
-	7,  // 4: carillon.v1.Report.statements:type_name -> carillon.v1.ReportStatement
-	8,  // 5: carillon.v1.Report.messages:type_name -> carillon.v1.ReportedMessage
-	32, // 6: carillon.v1.Report.profile:type_name -> carillon.v1.Profile
-	13, // 7: carillon.v1.Report.resolution:type_name -> carillon.v1.ReportResolution
-	31, // 8: carillon.v1.ReportStatement.reason:type_name -> carillon.v1.ReportReason
-	33, // 9: carillon.v1.ReportStatement.unverified_texts:type_name -> carillon.v1.UnverifiedText
-	34, // 10: carillon.v1.ReportedMessage.message:type_name -> carillon.v1.Message
-	35, // 11: carillon.v1.ReportedMessage.edits:type_name -> carillon.v1.Edit
-	0,  // 12: carillon.v1.ReportResolution.decision:type_name -> carillon.v1.ReportDecision
-	31, // 13: carillon.v1.ListReportsRequest.reason:type_name -> carillon.v1.ReportReason
-	6,  // 14: carillon.v1.ListReportsResponse.reports:type_name -> carillon.v1.Report
-	0,  // 15: carillon.v1.ResolveReportRequest.decision:type_name -> carillon.v1.ReportDecision
-	13, // 16: carillon.v1.ResolveReportResponse.resolution:type_name -> carillon.v1.ReportResolution
-	34, // 17: carillon.v1.ReadMessagesResponse.messages:type_name -> carillon.v1.Message
-	1,  // 18: carillon.v1.Filter.action:type_name -> carillon.v1.Filter.Action
-	22, // 19: carillon.v1.GetFiltersResponse.filters:type_name -> carillon.v1.Filter
-	22, // 20: carillon.v1.UpdateFiltersRequest.filters:type_name -> carillon.v1.Filter
-	22, // 21: carillon.v1.UpdateFiltersRequest.deleted_filters:type_name -> carillon.v1.Filter
-	22, // 22: carillon.v1.TestFiltersRequest.filters:type_name -> carillon.v1.Filter
-	29, // 23: carillon.v1.TestFiltersResponse.matches:type_name -> carillon.v1.FilterMatch
-	22, // 24: carillon.v1.FilterMatch.filter:type_name -> carillon.v1.Filter
-	14, // 25: carillon.v1.Moderation.ListReports:input_type -> carillon.v1.ListReportsRequest
-	16, // 26: carillon.v1.Moderation.ResolveReport:input_type -> carillon.v1.ResolveReportRequest
-	23, // 27: carillon.v1.Moderation.GetFilters:input_type -> carillon.v1.GetFiltersRequest
-	25, // 28: carillon.v1.Moderation.UpdateFilters:input_type -> carillon.v1.UpdateFiltersRequest
-	27, // 29: carillon.v1.Moderation.TestFilters:input_type -> carillon.v1.TestFiltersRequest
-	2,  // 30: carillon.v1.Moderation.ModerateGroup:input_type -> carillon.v1.ModerateGroupRequest
-	18, // 31: carillon.v1.Moderation.ReadMessages:input_type -> carillon.v1.ReadMessagesRequest
-	9,  // 32: carillon.v1.Moderation.ReadMedia:input_type -> carillon.v1.ReadMediaRequest
-	11, // 33: carillon.v1.Moderation.DeleteMedia:input_type -> carillon.v1.DeleteMediaRequest
-	20, // 34: carillon.v1.Moderation.DeleteMessages:input_type -> carillon.v1.DeleteMessagesRequest
-	15, // 35: carillon.v1.Moderation.ListReports:output_type -> carillon.v1.ListReportsResponse
-	17, // 36: carillon.v1.Moderation.ResolveReport:output_type -> carillon.v1.ResolveReportResponse
-	24, // 37: carillon.v1.Moderation.GetFilters:output_type -> carillon.v1.GetFiltersResponse
-	26, // 38: carillon.v1.Moderation.UpdateFilters:output_type -> carillon.v1.UpdateFiltersResponse
-	28, // 39: carillon.v1.Moderation.TestFilters:output_type -> carillon.v1.TestFiltersResponse
-	5,  // 40: carillon.v1.Moderation.ModerateGroup:output_type -> carillon.v1.ModerateGroupResponse
-	19, // 41: carillon.v1.Moderation.ReadMessages:output_type -> carillon.v1.ReadMessagesResponse
-	10, // 42: carillon.v1.Moderation.ReadMedia:output_type -> carillon.v1.ReadMediaResponse
-	12, // 43: carillon.v1.Moderation.DeleteMedia:output_type -> carillon.v1.DeleteMediaResponse
-	21, // 44: carillon.v1.Moderation.DeleteMessages:output_type -> carillon.v1.DeleteMessagesResponse
-	35, // [35:45] is the sub-list for method output_type
-	25, // [25:35] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	32, // 2: carillon.v1.ModerateGroupResponse.conversation:type_name -> carillon.v1.Conversation
+	33, // 3: carillon.v1.Report.reason:type_name -> carillon.v1.ReportReason
+	8,  // 4: carillon.v1.Report.statements:type_name -> carillon.v1.ReportStatement
+	9,  // 5: carillon.v1.Report.messages:type_name -> carillon.v1.ReportedMessage
+	34, // 6: carillon.v1.Report.profile:type_name -> carillon.v1.Profile
+	14, // 7: carillon.v1.Report.resolution:type_name -> carillon.v1.ReportResolution
+	7,  // 8: carillon.v1.Report.group:type_name -> carillon.v1.ReportedGroup
+	31, // 9: carillon.v1.ReportedGroup.attributes:type_name -> carillon.v1.ReportedGroup.AttributesEntry
+	33, // 10: carillon.v1.ReportStatement.reason:type_name -> carillon.v1.ReportReason
+	35, // 11: carillon.v1.ReportStatement.unverified_texts:type_name -> carillon.v1.UnverifiedText
+	36, // 12: carillon.v1.ReportedMessage.message:type_name -> carillon.v1.Message
+	37, // 13: carillon.v1.ReportedMessage.edits:type_name -> carillon.v1.Edit
+	0,  // 14: carillon.v1.ReportResolution.decision:type_name -> carillon.v1.ReportDecision
+	33, // 15: carillon.v1.ListReportsRequest.reason:type_name -> carillon.v1.ReportReason
+	6,  // 16: carillon.v1.ListReportsResponse.reports:type_name -> carillon.v1.Report
+	0,  // 17: carillon.v1.ResolveReportRequest.decision:type_name -> carillon.v1.ReportDecision
+	14, // 18: carillon.v1.ResolveReportResponse.resolution:type_name -> carillon.v1.ReportResolution
+	36, // 19: carillon.v1.ReadMessagesResponse.messages:type_name -> carillon.v1.Message
+	1,  // 20: carillon.v1.Filter.action:type_name -> carillon.v1.Filter.Action
+	23, // 21: carillon.v1.GetFiltersResponse.filters:type_name -> carillon.v1.Filter
+	23, // 22: carillon.v1.UpdateFiltersRequest.filters:type_name -> carillon.v1.Filter
+	23, // 23: carillon.v1.UpdateFiltersRequest.deleted_filters:type_name -> carillon.v1.Filter
+	23, // 24: carillon.v1.TestFiltersRequest.filters:type_name -> carillon.v1.Filter
+	30, // 25: carillon.v1.TestFiltersResponse.matches:type_name -> carillon.v1.FilterMatch
+	23, // 26: carillon.v1.FilterMatch.filter:type_name -> carillon.v1.Filter
+	15, // 27: carillon.v1.Moderation.ListReports:input_type -> carillon.v1.ListReportsRequest
+	17, // 28: carillon.v1.Moderation.ResolveReport:input_type -> carillon.v1.ResolveReportRequest
+	24, // 29: carillon.v1.Moderation.GetFilters:input_type -> carillon.v1.GetFiltersRequest
+	26, // 30: carillon.v1.Moderation.UpdateFilters:input_type -> carillon.v1.UpdateFiltersRequest
+	28, // 31: carillon.v1.Moderation.TestFilters:input_type -> carillon.v1.TestFiltersRequest
+	2,  // 32: carillon.v1.Moderation.ModerateGroup:input_type -> carillon.v1.ModerateGroupRequest
+	19, // 33: carillon.v1.Moderation.ReadMessages:input_type -> carillon.v1.ReadMessagesRequest
+	10, // 34: carillon.v1.Moderation.ReadMedia:input_type -> carillon.v1.ReadMediaRequest
+	12, // 35: carillon.v1.Moderation.DeleteMedia:input_type -> carillon.v1.DeleteMediaRequest
+	21, // 36: carillon.v1.Moderation.DeleteMessages:input_type -> carillon.v1.DeleteMessagesRequest
+	16, // 37: carillon.v1.Moderation.ListReports:output_type -> carillon.v1.ListReportsResponse
+	18, // 38: carillon.v1.Moderation.ResolveReport:output_type -> carillon.v1.ResolveReportResponse
+	25, // 39: carillon.v1.Moderation.GetFilters:output_type -> carillon.v1.GetFiltersResponse
+	27, // 40: carillon.v1.Moderation.UpdateFilters:output_type -> carillon.v1.UpdateFiltersResponse
+	29, // 41: carillon.v1.Moderation.TestFilters:output_type -> carillon.v1.TestFiltersResponse
+	5,  // 42: carillon.v1.Moderation.ModerateGroup:output_type -> carillon.v1.ModerateGroupResponse
+	20, // 43: carillon.v1.Moderation.ReadMessages:output_type -> carillon.v1.ReadMessagesResponse
+	11, // 44: carillon.v1.Moderation.ReadMedia:output_type -> carillon.v1.ReadMediaResponse
+	13, // 45: carillon.v1.Moderation.DeleteMedia:output_type -> carillon.v1.DeleteMediaResponse
+	22, // 46: carillon.v1.Moderation.DeleteMessages:output_type -> carillon.v1.DeleteMessagesResponse
+	37, // [37:47] is the sub-list for method output_type
+	27, // [27:37] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_moderation_proto_init() }
@@ -2405,12 +2505,12 @@ func file_carillon_v1_moderation_proto_init() {
 		(*ModerateGroupRequest_DeleteGroup)(nil),
 		(*ModerateGroupRequest_SlowModeS)(nil),
 	}
-	file_carillon_v1_moderation_proto_msgTypes[16].OneofWrappers = []any{
+	file_carillon_v1_moderation_proto_msgTypes[17].OneofWrappers = []any{
 		(*ReadMessagesRequest_BeforeSeq)(nil),
 		(*ReadMessagesRequest_AfterSeq)(nil),
 		(*ReadMessagesRequest_AroundSeq)(nil),
 	}
-	file_carillon_v1_moderation_proto_msgTypes[20].OneofWrappers = []any{
+	file_carillon_v1_moderation_proto_msgTypes[21].OneofWrappers = []any{
 		(*Filter_Word)(nil),
 		(*Filter_Domain)(nil),
 	}
@@ -2420,7 +2520,7 @@ func file_carillon_v1_moderation_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_moderation_proto_rawDesc), len(file_carillon_v1_moderation_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -167,6 +167,11 @@ export function AttachmentView({ attachment: { fallback, ...one } }: { attachmen
           The original: seq {repost.seq} of {repost.conversation_id}
         </a>
       )}
+      {repost?.original && (
+        <MessageView
+          message={{ conversation_id: repost.conversation_id, seq: repost.seq, ...repost.original }}
+        />
+      )}
       {/* The chat ignores `markdown` in a forwarded copy, so this does too. */}
       {forwarded?.messages?.map(({ sender_id, content = {}, verified }, index) => (
         <div key={index}>

@@ -267,7 +267,7 @@ interface DetailsProps {
 
 /** One report, with the buttons that decide it. */
 function Details({ report, response, onDecided }: DetailsProps) {
-  const { report_id, user_id, profile, messages = [] } = report;
+  const { report_id, user_id, profile, group, messages = [] } = report;
   const decision = useDecision({ report, response, onDecided });
   const { resolution, resolve, decide, comment, setComment, upholdCommand, remove, upholdAndRemove } =
     decision;
@@ -315,6 +315,16 @@ function Details({ report, response, onDecided }: DetailsProps) {
               <Written>{profile.name}</Written>
               <Written>{profile.status?.text}</Written>
               <Upload media={{ url: profile.avatar_url }} isPicture />
+            </div>
+          </>
+        )}
+        {group && (
+          <>
+            <h3>Group at the time of the report</h3>
+            <div className="entry">
+              <Written>{group.name}</Written>
+              <ContentView content={{ text: group.announcement, attributes: group.attributes }} />
+              <Upload media={{ url: group.avatar_url }} isPicture />
             </div>
           </>
         )}

@@ -17,7 +17,7 @@ import { Action } from "../ui/action.tsx";
 import { Badge, Card, Command, ConversationLink, Empty, Facts, Field, Loaded } from "../ui/blocks.tsx";
 import { NodeLink, Page, Prose, Time, UserLink } from "../ui/blocks.tsx";
 import { callCommand, count, plural, sh } from "../ui/format.ts";
-import { More, Table } from "../ui/table.tsx";
+import { More, Table, type Column } from "../ui/table.tsx";
 
 export function UserPage() {
   const id = useId();
@@ -28,6 +28,13 @@ function Account({ user: { ban, deleted_at_ms } }: { user: User }) {
   if (deleted_at_ms) return <Badge tone="critical">deleted</Badge>;
   return ban ? <Badge tone="critical">banned</Badge> : <Badge>active</Badge>;
 }
+
+export const USER_COLUMNS: Column<User>[] = [
+  { title: "User", cell: user => <UserLink id={user.profile?.user_id} /> },
+  { title: "Name", cell: user => <bdi className="written">{user.profile?.name}</bdi> },
+  { title: "Tags", cell: user => user.tags?.join(", ") },
+  { title: "Account", cell: user => <Account user={user} /> },
+];
 
 // A search text without spaces may be an id, so the page also offers to open it directly.
 function Users() {
@@ -50,12 +57,7 @@ function Users() {
               label="Users"
               rows={pages.flatMap(page => page.users ?? [])}
               empty={<Empty icon={Search} title="No profile found" />}
-              columns={[
-                { title: "User", cell: user => <UserLink id={user.profile?.user_id} /> },
-                { title: "Name", cell: user => <bdi className="written">{user.profile?.name}</bdi> },
-                { title: "Tags", cell: user => user.tags?.join(", ") },
-                { title: "Account", cell: user => <Account user={user} /> },
-              ]}
+              columns={USER_COLUMNS}
             />
           )}
         </Loaded>

@@ -32,10 +32,11 @@ const startOf = (section: Section) => Object.keys(section.pages)[0]!.replace("/:
 function Shell() {
   const session = useSession();
   const [[path], { parser }] = [useLocation(), useRouter()];
+  const sections = SECTIONS.filter(({ needs }) => session.has_tenants || needs !== "Backend.ListTenants");
   // `needs` is a method, or the role "agent": a support agent calls as a user, so no method marks one.
-  const allowed = SECTIONS.filter(({ needs }) => [...session.methods, ...session.roles].includes(needs));
+  const allowed = sections.filter(({ needs }) => [...session.methods, ...session.roles].includes(needs));
   // Among all sections, so that a forbidden page gets another message than an unknown one.
-  const current = SECTIONS.find(({ pages }) =>
+  const current = sections.find(({ pages }) =>
     Object.keys(pages).some(one => matchRoute(parser, one, path)[0]),
   );
   const main = useRef<HTMLElement>(null);

@@ -15,6 +15,7 @@ import { ReportsPage } from "../pages/reports.tsx";
 import { ShardPage } from "../pages/shard.tsx";
 import { StoragePage } from "../pages/storage.tsx";
 import { SupportPage } from "../pages/support.tsx";
+import { TenantsPage } from "../pages/tenants.tsx";
 import { UserPage } from "../pages/user.tsx";
 
 export interface Section {
@@ -36,6 +37,7 @@ export const SECTIONS: Section[] = [
   { group: "Inspect", title: "Users", icon: icons.User, needs: "Backend.InspectUser", pages: { "/users/:id?": UserPage } },
   { group: "Inspect", title: "Conversations", icon: icons.MessagesSquare, needs: "Backend.InspectConversation", pages: { "/conversations/:id?": ConversationPage } },
   { group: "Inspect", title: "Messages", icon: icons.Route, needs: "Backend.ExplainDelivery", pages: { "/messages": MessagePage } },
+  { group: "Inspect", title: "Tenants", icon: icons.Building2, needs: "Backend.ListTenants", pages: { "/tenants/:id?": TenantsPage } },
   { group: "Inspect", title: "Integrations", icon: icons.Plug, needs: "Backend.ListRecentErrors", pages: { "/integrations": IntegrationsPage } },
   { group: "People", title: "Reports", icon: icons.Flag, needs: "Moderation.ListReports", pages: { "/reports/:id?": ReportsPage } },
   { group: "People", title: "Filters", icon: icons.ListFilter, needs: "Moderation.GetFilters", pages: { "/filters": FiltersPage } },

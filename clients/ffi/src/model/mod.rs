@@ -69,6 +69,9 @@ pub struct ConversationRow {
     /// The root, if this is a thread. The row then has the title and the picture of the parent.
     #[uniffi(default = None)]
     pub root: Option<MessagePreview>,
+    /// The sum of `unread` in the user's rows of its threads.
+    #[uniffi(default = 0)]
+    pub unread_replies: i32,
 }
 
 /// What a conversation list has besides its rows.
@@ -172,6 +175,7 @@ impl From<sdk::ConversationRow> for ConversationRow {
             avatar_url: row.avatar_url,
             preview: row.preview,
             unread: int(row.unread),
+            unread_replies: int(row.unread_replies),
             mentions: int(row.mentions),
             pinned: row.pinned,
             draft: row.draft,

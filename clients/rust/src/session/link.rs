@@ -178,7 +178,8 @@ impl Session {
     }
 
     /// Takes the history generation of a new stream. After a change, drops all positions and all
-    /// waiting events. Watches stay. Unacknowledged sends stay, but replies become ordinary messages.
+    /// waiting events. Watches stay. Unacknowledged sends stay, but replies become ordinary messages,
+    /// and sends to threads fail.
     fn check_generation(&mut self, welcome: &v1::Welcome) {
         let generation = &welcome.history_generation;
         if generation.is_empty() || *generation == self.generation {
@@ -192,7 +193,7 @@ impl Session {
         }
 
         // A reply names the `seq` of its target, which may now be another message.
-        self.pending.drop_replies();
+        self.pending.drop_positions();
         self.inbox = Inbox::new(welcome.inbox_cursor);
         self.acked = 0;
         self.sync = None;

@@ -283,8 +283,9 @@ impl FakeCluster {
 
 impl State {
     fn members(&self, conversation: &str) -> Vec<String> {
-        match conversation.strip_prefix("direct:") {
-            Some(pair) => pair.split(',').map(str::to_owned).collect(),
+        // A thread of a direct conversation has the same members.
+        match conversation.split_once("direct:") {
+            Some((_, pair)) => pair.split(',').map(str::to_owned).collect(),
             None => self.groups.get(conversation).cloned().unwrap_or_default(),
         }
     }

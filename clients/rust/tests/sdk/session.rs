@@ -438,6 +438,32 @@ async fn positions_are_of_old_history_until_application_has_processed_change() {
 }
 
 #[tokio::test]
+async fn send_to_thread_fails_until_application_has_processed_history_change() {
+    const THREAD: &str = "thread:1,direct:alice,bob";
+    let cluster = FakeCluster::start(1).await;
+    let (bob, mut events) = connect(&cluster, "bob").await;
+    cluster.faults(|faults| faults.acks_lost = 1);
+    let pending = bob.start_send(THREAD, "pending", text("a")).await;
+    until("the first attempt is stored", || {
+        !cluster.replies(THREAD).is_empty()
+    })
+    .await;
+    cluster.rewind();
+    cluster.disconnect("bob", v1::disconnect::Reason::HistoryChanged, 0);
+    let in_flight = pending.expect("queued").await.map(drop);
+    while !matches!(next(&mut events).await, Event::HistoryChanged { .. }) {}
+
+    let on_stream = bob.send(THREAD, text("b")).await.map(drop);
+    let as_call = bob.api().send(THREAD, text("c")).await.map(drop);
+    for result in [in_flight, on_stream, as_call] {
+        assert_eq!(result.expect_err("old").reason(), Some("HISTORY_CHANGED"));
+    }
+    events.commit();
+    bob.send(THREAD, text("d")).await.expect("sent");
+    assert_eq!(cluster.replies(THREAD).len(), 1);
+}
+
+#[tokio::test]
 async fn cursor_of_another_cluster_ends_session() {
     let cluster = FakeCluster::start(1).await;
     let bob = builder(&cluster, "bob")

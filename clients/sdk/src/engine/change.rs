@@ -120,6 +120,8 @@ pub(super) fn apply_to_row(entry: &OutboxEntry, row: &mut StoredRow) {
                 state.unread = state.unread.min(later);
                 state.mentions = state.mentions.min(later);
             }
+            // Each read ends a mention in the root of a thread, which is no unread message.
+            state.mentions = state.mentions.min(state.unread);
         }
         Action::Draft { text } => {
             state.draft = (!text.is_empty()).then(|| v1::Draft {

@@ -12,14 +12,13 @@ use carillon_proto::v1;
 use super::render::{self, Expiry};
 use super::{Engine, PAGE_SIZE, ViewId};
 use crate::error::{Error, Result};
-use crate::model::{ConversationRow, ListState};
+use crate::model::{ConversationRow, ListFilter, ListState};
 use crate::store::StoredRow;
 use crate::updates::{Publisher, Reader, Updates};
 
 pub(super) struct ListView {
     publisher: Publisher<ConversationRow, ListState>,
-    /// Whether the view shows the archived conversations instead of the others.
-    archived: bool,
+    filter: ListFilter,
     /// How many rows the view shows at most.
     size: usize,
     /// The rows of the window that have not changed since they were read.
@@ -46,12 +45,12 @@ impl Engine {
     pub(crate) fn open_list(
         &mut self,
         view: ViewId,
-        archived: bool,
+        filter: ListFilter,
     ) -> Reader<ConversationRow, ListState> {
         let (publisher, reader) = Publisher::new();
         let list = ListView {
             publisher,
-            archived,
+            filter,
             size: PAGE_SIZE,
             unchanged: HashMap::new(),
             expires_at_ms: None,
@@ -121,7 +120,7 @@ impl Engine {
     fn refresh_list(&self, list: &mut ListView) -> Result<()> {
         // One row beyond the window shows whether there are more. While the first download of the
         // list still runs, a full window may have more rows in the cluster.
-        let mut ids = self.store.row_ids(list.archived, list.size + 1)?;
+        let mut ids = self.row_ids(list.filter, list.size + 1)?;
         let has_more =
             ids.len() > list.size || ids.len() == list.size && !self.account.is_list_complete;
         ids.truncate(list.size);
@@ -129,16 +128,21 @@ impl Engine {
         let mut unchanged = std::mem::take(&mut list.unchanged);
         let mut expiry = Expiry::new(&self.clock);
         let mut rows = Vec::with_capacity(ids.len());
+        let replies = self.store.unread_replies()?;
         for id in ids {
+            let unread_replies = replies.get(&id).copied().unwrap_or(0);
             // `expiry` notes reused rows, too, because it must find the first expiry of the whole
             // window.
             let row = match unchanged.remove(&id) {
-                Some(row) => row,
-                None => {
+                Some(row) if row.unread_replies == unread_replies => row,
+                _ => {
                     let Some(stored) = self.store.row(&id)? else {
                         continue;
                     };
-                    Arc::new(self.render_row(stored, &mut expiry)?)
+                    Arc::new(ConversationRow {
+                        unread_replies,
+                        ..self.render_row(stored, &mut expiry)?
+                    })
                 }
             };
             row.summary
@@ -165,6 +169,20 @@ impl Engine {
             },
         );
         Ok(())
+    }
+
+    /// Returns the ids of the first rows of a list.
+    fn row_ids(&self, filter: ListFilter, limit: usize) -> Result<Vec<String>> {
+        let mut ids = Vec::new();
+        for id in self.store.row_ids(filter, limit)? {
+            if ids.len() == limit {
+                break;
+            }
+            if filter != ListFilter::Mentions || self.own_state(&id)?.mentions > 0 {
+                ids.push(id);
+            }
+        }
+        Ok(ids)
     }
 
     /// Builds the row that the app sees: with unsent changes, without expired contents, and with the

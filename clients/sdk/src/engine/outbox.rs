@@ -247,6 +247,9 @@ impl Engine {
         let (id, timeline) = self.timeline(view)?;
         let newest = Self::newest_item_seq(timeline);
         let state = self.own_state(&id)?;
+        // A mention in a post marks its thread, which may have no reply yet.
+        let is_only_marked = ids::is_thread(&id) && state.marked_unread && state.unread == 0;
+        let newest = newest.or(is_only_marked.then_some(state.last_seq));
         let is_room = self.conversations[&id].is_room;
         // A room has no read positions. Without a newer message, the entry only clears
         // `marked_unread`.

@@ -94,6 +94,8 @@ pub(crate) fn row(summary: v1::ConversationSummary) -> ConversationRow {
         avatar_url: first_of([&summary.avatar_url, &other.avatar_url]),
         preview: preview.unwrap_or_default(),
         unread: state.unread,
+        // Only the list knows the other rows.
+        unread_replies: 0,
         mentions: state.mentions,
         pinned: state.pinned,
         draft: state.draft.unwrap_or_default().text,

@@ -429,13 +429,22 @@ impl Engine {
         let is_room = row.summary.kind() == v1::ConversationKind::Room;
         if !is_room && self.counts_as_unread(message) && message.seq > row.state.read_seq {
             row.state.unread += 1;
-            let mentions = |content: &v1::Content| {
-                content.mentions_all || content.mentioned_user_ids.contains(&self.user)
-            };
-            row.state.mentions += u32::from(message.content().is_some_and(mentions));
+            let is_for_all = message.content().is_some_and(|one| one.mentions_all);
+            if row.summary.kind() == v1::ConversationKind::Channel && !is_for_all {
+                // Here a mention needs the user's consent, which only the cluster knows.
+                self.list_sync.is_stale |= self.is_mentioned_in(message);
+            } else {
+                row.state.mentions += u32::from(self.is_mentioned_in(message));
+            }
         }
         self.add_to_row(&mut row, message)?;
         self.save_row(row)
+    }
+
+    fn is_mentioned_in(&self, message: &v1::Message) -> bool {
+        message.content().is_some_and(|content| {
+            content.mentions_all || content.mentioned_user_ids.contains(&self.user)
+        })
     }
 
     pub(super) fn counts_as_unread(&self, message: &v1::Message) -> bool {
@@ -480,7 +489,9 @@ impl Engine {
             })
         });
 
-        if row.state.mentions > 0 && row.state.next_mention_seq == 0 {
+        // A mention in the root of a thread counts, but has no position.
+        if row.state.mentions > 0 && row.state.next_mention_seq == 0 && self.is_mentioned_in(entry)
+        {
             row.state.next_mention_seq = entry.seq;
         }
         Ok(())

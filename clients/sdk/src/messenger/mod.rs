@@ -11,6 +11,7 @@ mod permissions;
 use carillon_proto::limits::{CONTENT_BYTES_MAX, FORWARDS_MAX, MEDIA_MAX};
 use carillon_proto::v1;
 use carillon_proto::v1::attachment::Kind;
+use carillon_proto::v1::list_messages_request::Start;
 use prost::Message as _;
 
 pub use self::lists::Page;
@@ -53,6 +54,21 @@ impl Chat {
         };
         let created = self.call(request).await?.conversation;
         Ok(created.unwrap_or_default().conversation_id)
+    }
+
+    /// Reads the original of a repost, for an item of a timeline, which lacks it. The result is `None`
+    /// or a deleted message if the user cannot read the original.
+    pub async fn original(&self, repost: &v1::Repost) -> Result<Option<v1::Message>> {
+        let seqs = vec![repost.seq];
+        let request = v1::ListMessagesRequest {
+            conversation_id: repost.conversation_id.clone(),
+            start: Some(Start::Seqs(v1::Seqs { seqs })),
+            ..Default::default()
+        };
+        match self.call(request).await {
+            Err(error) if error.reason == "CONVERSATION_NOT_FOUND" => Ok(None),
+            page => Ok(page?.messages.pop()),
+        }
     }
 
     /// Adds up to 500 users to a group. Returns those who are invited instead, because they have not

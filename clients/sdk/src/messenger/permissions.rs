@@ -119,6 +119,8 @@ struct Facts {
     is_thread: bool,
     /// Whether the cluster has the feature `threads`.
     has_threads: bool,
+    /// Whether the app has turned threads off.
+    reserves_threads: bool,
     /// The user's membership, and those of the owner and the admins that are known.
     members: Vec<v1::Member>,
     /// Whether the user blocks the other user of a direct conversation.
@@ -157,10 +159,11 @@ impl Facts {
     /// Whether the user's role allows it. Mutes and blocks do not count here.
     fn may_reply_in_threads(&self) -> bool {
         self.has_threads
+            && !self.reserves_threads
             && match self.conversation.reply_permission() {
                 GroupPermission::Everyone => true,
                 GroupPermission::Admins => self.rank(&self.user) > 0,
-                GroupPermission::Unspecified => false,
+                GroupPermission::Nobody | GroupPermission::Unspecified => false,
             }
     }
 
@@ -205,7 +208,9 @@ impl Permissions {
         };
         let can = |call: &str| facts.may_call(call);
         // A thread has no settings, roles or invitations of its own.
-        let can_manage = |call: &str| !facts.is_thread && can(call);
+        let can_end = |call: &str| !facts.is_thread && can(call);
+        // A muted admin may only remove and delete.
+        let can_manage = |call: &str| can_end(call) && muted_until_ms.is_none();
 
         let send_denied = match member {
             None if conversation.inviter_id.is_empty() => Some(SendDenied::NotMember),
@@ -238,8 +243,8 @@ impl Permissions {
                 && allows(conversation.add_members_permission()),
             change_settings: can_manage("UpdateConversation") && is_admin,
             change_roles: can_manage("UpdateMember") && is_owner,
-            delete_conversation: can_manage("DeleteConversation") && is_owner,
-            leave: can_manage("RemoveMembers") && is_group && has_joined && !needs_successor,
+            delete_conversation: can_end("DeleteConversation") && is_owner,
+            leave: can_end("RemoveMembers") && is_group && has_joined && !needs_successor,
             follow: facts.is_thread
                 && member.is_some()
                 && can("JoinConversation")
@@ -318,7 +323,10 @@ impl Permissions {
         let outranks = is_admin && is_other && self.facts.rank(&self.facts.user) > rank(role);
         MemberPermissions {
             remove: outranks && self.facts.may_call("RemoveMembers"),
-            mute: outranks && !self.facts.is_thread && self.facts.may_call("UpdateMember"),
+            mute: outranks
+                && !self.facts.is_thread
+                && self.muted_until_ms.is_none()
+                && self.facts.may_call("UpdateMember"),
             change_role: self.change_roles && is_other,
         }
     }
@@ -365,6 +373,7 @@ impl Chat {
             conversation: found.unwrap_or_default(),
             change_window_ms: response.message_change_window_ms,
             has_threads: server.features.iter().any(|name| name == "threads"),
+            reserves_threads: server.reserved_kinds.contains(&Kind::Thread.into()),
             reserved_calls: server.reserved_calls,
             reserved_attributes: server.reserved_attributes,
             ..Facts::default()
@@ -499,13 +508,16 @@ mod tests {
             body: Some(v1::message::Body::Content(Default::default())),
             ..Default::default()
         };
-        for (rule, has_threads, expected) in [
-            (GroupPermission::Everyone, true, true),
-            (GroupPermission::Admins, true, false),
-            (GroupPermission::Everyone, false, false),
+        for (rule, has_threads, reserves_threads, expected) in [
+            (GroupPermission::Everyone, true, false, true),
+            (GroupPermission::Admins, true, false, false),
+            (GroupPermission::Nobody, true, false, false),
+            (GroupPermission::Everyone, false, false, false),
+            (GroupPermission::Everyone, true, true, false),
         ] {
             let mut facts = Facts {
                 has_threads,
+                reserves_threads,
                 members: vec![v1::Member::default()],
                 ..Facts::default()
             };
@@ -519,6 +531,21 @@ mod tests {
             assert_eq!(thread.send, expected);
             assert!(thread.follow && !thread.message(&post).reply_in_thread);
         }
+    }
+
+    #[test]
+    fn muted_owner_only_removes_and_deletes() {
+        let mut facts = Facts::default();
+        facts.conversation.set_kind(Kind::Group);
+        facts.members.push(v1::Member {
+            role: MemberRole::Owner.into(),
+            muted_until_ms: i64::MAX,
+            ..Default::default()
+        });
+        let may = Permissions::of(facts);
+        assert!(!may.add_members && !may.change_settings && !may.change_roles);
+        let member = may.member("ann", MemberRole::Member);
+        assert!(may.delete_conversation && may.leave && member.remove && !member.mute);
     }
 
     #[test]

@@ -4,12 +4,15 @@
 //! columns copy what SQL must sort or sum. A hidden row is one that the user has left, or has
 //! hidden until the next message. The inbox is the user's numbered list of all that is new.
 
+use std::collections::HashMap;
+
 use carillon_proto::v1;
 use prost::Message as _;
 use rusqlite::params;
 
 use super::{Store, decode};
 use crate::error::Result;
+use crate::model::ListFilter;
 
 /// A row as the cluster has it, without the changes in the outbox.
 #[derive(Debug, Clone)]
@@ -74,11 +77,38 @@ impl Store {
         )
     }
 
-    /// Returns the ids of the first rows of a list. Reads only that part of the index.
-    pub(crate) fn row_ids(&self, archived: bool, limit: usize) -> Result<Vec<String>> {
-        let select = "SELECT id FROM conversation INDEXED BY list_order WHERE archived = ?
-            ORDER BY pinned DESC, active_at_ms DESC, id LIMIT ?";
-        self.all(select, params![archived, limit], |row| row.get(0))
+    /// Returns the ids of the first rows of a list. No column has the mentions, so for that filter it
+    /// returns all rows that can have one.
+    pub(crate) fn row_ids(&self, filter: ListFilter, limit: usize) -> Result<Vec<String>> {
+        let rows = match filter {
+            ListFilter::Active => "INDEXED BY list_order WHERE archived = 0",
+            ListFilter::Archived => "INDEXED BY list_order WHERE archived = 1",
+            ListFilter::WithoutThreads => {
+                "INDEXED BY list_order WHERE archived = 0 AND id NOT GLOB 'thread:*'"
+            }
+            ListFilter::Threads => "WHERE archived NOT NULL AND id GLOB 'thread:*'",
+            ListFilter::Mentions => {
+                "WHERE archived NOT NULL AND (unread > 0 OR id GLOB 'thread:*')"
+            }
+        };
+        let select = format!(
+            "SELECT id FROM conversation {rows} ORDER BY pinned DESC, active_at_ms DESC, id LIMIT ?"
+        );
+        // -1 is no limit.
+        let limit = match filter {
+            ListFilter::Mentions => -1,
+            _ => i64::try_from(limit).unwrap_or(-1),
+        };
+        self.all(&select, [limit], |row| row.get(0))
+    }
+
+    /// Returns the number of unread replies of each parent that has any.
+    pub(crate) fn unread_replies(&self) -> Result<HashMap<String, u32>> {
+        // ";" is the character after ":". The parent follows the first comma.
+        let select = "SELECT substr(id, instr(id, ',') + 1), sum(unread) FROM conversation
+            WHERE id > 'thread:' AND id < 'thread;' AND unread > 0 GROUP BY 1";
+        let sums = self.all(select, [], |row| Ok((row.get(0)?, row.get(1)?)))?;
+        Ok(sums.into_iter().collect())
     }
 
     /// Returns the sum of the column `unread`, which triggers keep current. `save_row` must

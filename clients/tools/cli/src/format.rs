@@ -36,6 +36,7 @@ pub fn printable(text: &str) -> String {
 pub fn group_permission(group_permission: v1::GroupPermission) -> &'static str {
     match group_permission {
         v1::GroupPermission::Admins => "owner and admins",
+        v1::GroupPermission::Nobody => "no one",
         v1::GroupPermission::Everyone | v1::GroupPermission::Unspecified => "everyone",
     }
 }

@@ -6,7 +6,7 @@
 // restore rewinds the cluster, after which a `seq` may name another message.
 import type { GetServerInfoResponse, NodeAddress, RoundTrip } from "../contract.ts";
 import { CarillonError, retryMs, transientError } from "../errors.ts";
-import { randomId } from "../ids.ts";
+import { randomId, threadRoot } from "../ids.ts";
 import { pause, type Timer } from "../tasks.ts";
 import type { ConnectionOptions, KeptKey } from "./api.ts";
 import { ATTEMPT_MS, sizeOf, toJson, uploadMs, urlOf, urlOfNode, withoutReply, type Reply } from "./wire.ts";
@@ -110,8 +110,9 @@ export class Endpoints {
    * idempotency key, which `kept` holds. A node rejects a `seq` if the cluster no longer has `generation`.
    */
   async call(method: string, request: Reply, generation?: string, kept: KeptKey = {}): Promise<object> {
-    // Only a request that names a `seq` carries the generation: a change at one, or a reply to one.
-    const isChange = CHANGES_AT_SEQ.test(method);
+    // Only a request that names a `seq` carries the generation: a change at one, or a reply to one. The id of a
+    // thread names its root, so a message to it counts as a change.
+    const isChange = CHANGES_AT_SEQ.test(method) || (request.content && threadRoot(request.conversation_id!));
     const isReply = (request.draft ?? request.content)?.reply_to_seq;
     const headers =
       generation && (isChange || isReply) ? { "carillon-history-generation": generation } : undefined;

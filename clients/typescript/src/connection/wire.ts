@@ -35,7 +35,7 @@ export const mimeTypeOf = (file: { type?: string }) =>
   file.type?.replace(/;(?! ?charset=utf-8$).*/i, "") || "application/octet-stream";
 
 /** The parts of a request that can reply to a message. */
-export type Reply = { content?: Content; draft?: Content };
+export type Reply = { conversation_id?: string; content?: Content; draft?: Content };
 
 /**
  * A copy of a request whose content or draft replies to no message. After a restore from a backup, the

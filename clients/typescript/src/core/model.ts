@@ -18,6 +18,9 @@ import type { Span } from "./spans.ts";
  */
 export type BadgeSteps = Readonly<Record<number, number>>;
 
+/** The unread replies by parent. A key is a comma and the id, because "constructor" is a valid id, too. */
+export type ReplyCounts = Readonly<Record<string, number>>;
+
 /** The device as a whole. */
 export interface DeviceRecord {
   /** The version of all records: see ../store/versions.ts. Unset: 1. */
@@ -40,6 +43,7 @@ export interface DeviceRecord {
   /** The sum over all rows. */
   unreadTotal: number;
   badgeSteps?: BadgeSteps;
+  unreadReplies?: ReplyCounts;
   /**
    * Grows when the device misses inbox entries. Only those tell which messages the user has hidden, so a
    * `History` with an older epoch may have messages that must no longer be shown.

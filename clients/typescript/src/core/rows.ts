@@ -11,7 +11,7 @@ import type { ConversationRow, StateUpdate } from "../api.ts";
 import type * as contract from "../contract.ts";
 import { threadRoot } from "../ids.ts";
 import { atTime, changedBy, isGone } from "./messages.ts";
-import type { BadgeSteps, OutboxEntry, Summary } from "./model.ts";
+import type { BadgeSteps, OutboxEntry, ReplyCounts, Summary } from "./model.ts";
 import { previewText } from "./preview.ts";
 
 /** A row after an entry. With `isStale`, the entry does not tell all: ask the cluster for the row. */
@@ -21,6 +21,18 @@ export interface RowUpdate {
 }
 
 export const unreadOf = (summary?: Summary) => (summary?.state?.hidden ? 0 : (summary?.state?.unread ?? 0));
+
+export const repliesOf = (counts: ReplyCounts | undefined, parent: string) => counts?.[`,${parent}`] ?? 0;
+
+/** The unread replies after `row` has replaced `stored`. It is `before` itself if nothing changes. */
+export function withRepliesOf(before: ReplyCounts | undefined, row: Summary, stored?: Summary) {
+  const parent = threadRoot(row.conversation_id)?.conversation;
+  const added = unreadOf(row) - unreadOf(stored);
+  if (!parent || !added) return before;
+  const counts = { ...before };
+  if (!(counts[`,${parent}`] = repliesOf(before, parent) + added)) delete counts[`,${parent}`];
+  return counts;
+}
 
 /** The level that the user has chosen for a conversation, or else for its parent, unless the choice has ended. */
 function chosenLevel({ state, parentNotifications }: Summary, nowMs: number) {
@@ -124,8 +136,10 @@ export function afterInboxEntry(summary: Summary, entry: contract.InboxEntry, us
   // nothing can be unread.
   const mayBeUnread = before.unread || (message.content && message.sender_id !== user);
   if (before.large || (!entry.unread && mayBeUnread)) return { ...update, isStale: true };
-  // An entry has only the number of mentions. If the row had no unread mention, this message is the first.
-  const next_mention_seq = entry.mentions && (before.next_mention_seq ?? message.seq);
+  // An entry has only the number of mentions. A mention in the root of a thread counts, but has no position.
+  const isMention = entry.mentions! > (before.mentions ?? 0);
+  const next_mention_seq =
+    entry.mentions && (before.next_mention_seq ?? (isMention ? message.seq : undefined));
   Object.assign(update.summary.state!, { unread: entry.unread, mentions: entry.mentions, next_mention_seq });
   return update;
 }
@@ -142,6 +156,9 @@ export function afterTimelineMessage(summary: Summary, message: contract.Message
   if (content && message.sender_id !== user && seq > read_seq && summary.kind !== "CONVERSATION_KIND_ROOM") {
     state.unread = unread + 1;
     if (content.mentions_all || content.mentioned_user_ids?.includes(user)) {
+      // In a channel a mention needs the user's consent, which only the cluster knows.
+      if (!content.mentions_all && summary.kind === "CONVERSATION_KIND_CHANNEL")
+        return { ...update, isStale: true };
       state.mentions = mentions + 1;
       state.next_mention_seq ??= seq;
     }
@@ -161,8 +178,9 @@ export function withRead(summary: Summary, seq: number, unread?: number): Summar
   if (seq > (state.read_seq ?? 0)) {
     state.read_seq = seq;
     state.unread = seq >= (summary.last_message?.seq ?? 0) ? 0 : (unread ?? state.unread);
-    if (!state.unread) state.mentions = state.next_mention_seq = undefined;
   }
+  // Each read ends a mention in the root of a thread.
+  if (!state.unread) state.mentions = state.next_mention_seq = undefined;
   return { ...summary, state };
 }
 
@@ -182,7 +200,7 @@ export function withOutbox(summary: Summary, outbox: readonly OutboxEntry[]): Su
   return summary;
 }
 
-export function toRow(summary: Summary, nowMs: number): ConversationRow {
+export function toRow(summary: Summary, nowMs: number, unreadReplies = 0): ConversationRow {
   const { conversation_id: id, other_user: other, state = {} } = summary;
   const root = threadRoot(id);
   function previewOf(message: contract.Message | undefined) {
@@ -195,6 +213,7 @@ export function toRow(summary: Summary, nowMs: number): ConversationRow {
     picture: summary.avatar_url || other?.avatar_url || "",
     preview: previewOf(summary.last_message),
     unread: state.unread ?? 0,
+    unreadReplies,
     mentions: state.mentions ?? 0,
     pinned: state.pinned ?? false,
     muted: (chosenLevel(summary, nowMs) ?? "NOTIFICATION_LEVEL_ALL") !== "NOTIFICATION_LEVEL_ALL",

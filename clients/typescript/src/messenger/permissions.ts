@@ -112,9 +112,12 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
   const rank = rankOf(member?.role);
   const isAdmin = isGroup && rank > 0;
   const isOwner = isGroup && !isThread && member?.role === "MEMBER_ROLE_OWNER";
-  /** Whether the user passes a rule of the group, which admits all members or only admins. */
-  const allows = (rule?: GroupPermission) => isMember && (rank > 0 || rule !== "GROUP_PERMISSION_ADMINS");
+  /** Whether the user passes a rule of the group, which admits all members, only admins, or none. */
+  const allows = (rule?: GroupPermission) =>
+    isMember && rule !== "GROUP_PERMISSION_NOBODY" && (rank > 0 || rule !== "GROUP_PERMISSION_ADMINS");
   const mutedUntilMs = (member?.muted_until_ms ?? 0) > nowMs ? member!.muted_until_ms : undefined;
+  /** Settings, roles, mutes and additions. A thread has none, and a muted admin may only remove and delete. */
+  const canManage = (call: Reservable) => can(call) && !isThread && !mutedUntilMs;
 
   /**
    * A reply in a thread follows `reply_permission` if the conversation has one, else the rule for messages.
@@ -130,7 +133,9 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
     if (replyRule ? !allows(replyRule) : isReader || !allows(conversation?.send_permission))
       return "read_only";
 
-    // A reserved kind means that only the backend may begin a conversation of that kind.
+    // A reserved kind means that only the backend may begin a conversation of that kind. Reserved threads
+    // take no replies at all.
+    if (isReply && !can("CONVERSATION_KIND_THREAD")) return "reserved";
     if (!can("SendMessage") || (facts.isNew && !can(conversation?.kind))) return "reserved";
   }
 
@@ -159,13 +164,9 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
     listMembers: listMembers && can("ListMembers"),
     // The response tells who is a member already, so adding needs the permission to list.
     addMembers:
-      can("AddMembers") &&
-      isGroup &&
-      !isThread &&
-      listMembers &&
-      allows(conversation?.add_members_permission),
-    changeSettings: can("UpdateConversation") && isAdmin && !isThread,
-    changeRoles: can("UpdateMember") && isOwner,
+      canManage("AddMembers") && isGroup && listMembers && allows(conversation?.add_members_permission),
+    changeSettings: canManage("UpdateConversation") && isAdmin,
+    changeRoles: canManage("UpdateMember") && isOwner,
     deleteConversation: can("DeleteConversation") && isOwner,
 
     // The participants of a room have no membership to end. The owner of a large group must first transfer
@@ -219,8 +220,8 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
       const outranks = isAdmin && isOther && rank > rankOf(role);
       return {
         remove: can("RemoveMembers") && outranks,
-        mute: can("UpdateMember") && outranks && !isThread,
-        changeRole: can("UpdateMember") && isOwner && isOther,
+        mute: canManage("UpdateMember") && outranks,
+        changeRole: canManage("UpdateMember") && isOwner && isOther,
       };
     },
   };

@@ -4,18 +4,15 @@
 // one view, and so one call. A hook cannot be called conditionally, so `NO_VIEW` stands in while a key is
 // missing.
 import { useEffect, useMemo, useRef } from "react";
-import type { Chat, View } from "../api.ts";
+import type { Chat } from "../api.ts";
 import { onEvent, type ChatEvent } from "../messenger/events.ts";
 import * as lists from "../messenger/lists.ts";
-import { openPermissions } from "../messenger/permissions-view.ts";
-import { permissionsOf, type Permissions } from "../messenger/permissions.ts";
 import type { PagedView, RemoteSnapshot, RemoteView } from "../messenger/remote.ts";
 import { openReservations, type Reservable } from "../messenger/reservations.ts";
 import { useMemberSearch, type MemberWithProfile, type Pages } from "./pages.ts";
+import { useShared } from "./shared.ts";
 import { useView } from "./views.ts";
 
-/** The views that each chat keeps, so that components share their reads, and show the last value at once. */
-const SHARED_VIEWS_MAX = 100;
 const NO_ITEMS: never[] = [];
 const NOTHING = { value: undefined, loading: false, error: undefined };
 const NO_VIEW = {
@@ -30,33 +27,6 @@ const NO_VIEW = {
 export type Loaded<Value> = RemoteSnapshot<Value> & { reload(): void };
 
 type Id = string | undefined;
-type Open<Keys extends unknown[], Opened> = (chat: Chat, ...keys: Keys) => Opened;
-type Optional<Keys> = { [Index in keyof Keys]: Keys[Index] | undefined };
-
-const shared = new WeakMap<Chat, Map<string, View<unknown>>>();
-
-/**
- * The view with this name and these keys. Unset if a key is. The cache does not compare `open`, so each
- * `open` needs its own name. Callers write `id || undefined`, so that an empty id reads nothing either.
- */
-function useShared<Keys extends unknown[], Opened extends View<unknown>>(
-  chat: Chat,
-  name: string,
-  open: Open<Keys, Opened>,
-  keys: Optional<Keys>,
-) {
-  const key = keys.includes(undefined) ? undefined : JSON.stringify([name, ...keys]);
-  return useMemo(() => {
-    if (!key) return;
-    const views = shared.get(chat) ?? new Map<string, View<unknown>>();
-    const view = views.get(key) ?? open(chat, ...(keys as Keys));
-    // Inserting again makes this view the newest. An evicted view keeps working for its present subscribers.
-    views.delete(key);
-    if (views.set(key, view).size > SHARED_VIEWS_MAX) views.delete(views.keys().next().value!);
-    shared.set(chat, views);
-    return view as Opened;
-  }, [chat, key]);
-}
 
 function useLoaded<Value>(source: RemoteView<Value> | undefined): Loaded<Value> {
   const view = source ?? NO_VIEW;
@@ -141,17 +111,6 @@ export const useSettings = (chat: Chat) => useLoaded(useShared(chat, "settings",
 export function useAllows(chat: Chat) {
   const { value: reserved } = useLoaded(useShared(chat, "reservations", openReservations, []));
   return (...needs: Reservable[]) => !needs.some(need => reserved?.includes(need));
-}
-
-/** Returns what the user may do in a conversation, to its messages and to its members. */
-export function usePermissions(chat: Chat, id: Id): Permissions {
-  const view = useShared(chat, "permissions", openPermissions, [id || undefined]);
-  const none = useMemo(() => {
-    // A known conversation without a membership permits nothing.
-    const permissions = permissionsOf({ user: chat.user, conversation: {}, nowMs: 0 });
-    return { subscribe: () => () => {}, getSnapshot: () => permissions };
-  }, [chat]);
-  return useView(view ?? none);
 }
 
 /** Calls `listener` with the events that other users send to a conversation with `sendEvent`. */

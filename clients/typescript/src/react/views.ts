@@ -7,6 +7,7 @@ import type {
   Chat,
   ConversationList,
   ConversationListSnapshot,
+  ListOptions,
   Status,
   Timeline,
   TimelineSnapshot,
@@ -44,9 +45,12 @@ export function usePush(push: WebPush): Live<WebPush, WebPushSnapshot> {
   return { ...useView(push), enable: push.enable, disable: push.disable };
 }
 
-/** Returns the conversation list, or its archived part. */
-export function useConversations(chat: Chat, { archived = false } = {}): LiveConversationList {
-  const list = useMemo(() => chat.conversations({ archived }), [chat, archived]);
+/** Returns the conversation list, or a part of it. */
+export function useConversations(
+  chat: Chat,
+  { archived = false, filter }: ListOptions = {},
+): LiveConversationList {
+  const list = useMemo(() => chat.conversations({ archived, filter }), [chat, archived, filter]);
   const snapshot = useView(list);
   return useMemo(() => ({ ...list, ...snapshot }), [list, snapshot]);
 }

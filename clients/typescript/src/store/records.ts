@@ -22,7 +22,7 @@ import type { Profile } from "../contract.ts";
 import type { DeviceRecord, History, OutboxEntry, StoredMessage, Summary } from "../core/model.ts";
 import { parentOf, threadRoot } from "../ids.ts";
 import { buffered, type BufferedTransaction } from "./buffered.ts";
-import { unreadOf, withBadgeOf } from "../core/rows.ts";
+import { unreadOf, withBadgeOf, withRepliesOf } from "../core/rows.ts";
 import type { KeyRange, Transaction } from "./store.ts";
 import { checkVersion } from "./versions.ts";
 
@@ -49,8 +49,8 @@ export const partOf = ({ state }: Summary): ListPart =>
   state?.hidden ? "hidden" : state?.archived ? "archived" : "listed";
 
 /** Sorts pinned rows first, and then the most recently active ones. */
-export const rowKey = (row: Summary) =>
-  `r ${partOf(row)} ${row.state?.pinned ? 0 : 1} ${digits(END - (row.active_at_ms ?? 0))} ${row.conversation_id}`;
+export const rowKey = (row: Summary, part = partOf(row)) =>
+  `r ${part} ${row.state?.pinned ? 0 : 1} ${digits(END - (row.active_at_ms ?? 0))} ${row.conversation_id}`;
 
 /** The ids of what a transaction has changed. With `all`, anything may have changed. */
 export interface Changes {
@@ -122,7 +122,7 @@ export class Records {
   }
 
   /** The rows of a part in their order, from the start or after a `rowKey`. */
-  rows(part: ListPart, limit: number, afterKey?: string) {
+  rows(part: ListPart, limit = UNLIMITED, afterKey?: string) {
     const [from, to] = under(`r ${part}`);
     // With a space appended, the range begins just after `afterKey`.
     return this.untyped.scan<Summary>([afterKey ? `${afterKey} ` : from, to], limit);
@@ -149,7 +149,10 @@ export class Records {
     this.untyped.put(key, row);
     this.device.unreadTotal += unreadOf(row) - unreadOf(stored);
     this.device.badgeSteps = withBadgeOf(this.device.badgeSteps, row, stored);
-    this.changes.rows.add(row.conversation_id);
+    const replies = withRepliesOf(this.device.unreadReplies, row, stored);
+    if (replies !== this.device.unreadReplies) this.changes.rows.add(parentOf(id));
+    this.device.unreadReplies = replies;
+    this.changes.rows.add(id);
   }
 
   /** Copies the settings of parents into the rows of their threads, so that each row alone tells its badge. */
@@ -306,7 +309,7 @@ export class Records {
     const { device } = this;
     device.cursor = device.changeToken = device.isListComplete = device.listHead = undefined;
     device.unreadTotal = 0;
-    device.badgeSteps = undefined;
+    device.badgeSteps = device.unreadReplies = undefined;
     // A new epoch tells the timelines that the messages which they hold in memory are outdated.
     device.epoch++;
     this.changes.all = true;

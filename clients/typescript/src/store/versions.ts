@@ -1,5 +1,6 @@
 // The versions of the store's records. SDK 0.4.0 writes version 1.
-import type { DeviceRecord } from "../core/model.ts";
+import type { DeviceRecord, Summary } from "../core/model.ts";
+import { withRepliesOf } from "../core/rows.ts";
 import { CarillonError } from "../errors.ts";
 import type { Transaction } from "./store.ts";
 
@@ -12,6 +13,11 @@ export const MIGRATIONS: ((transaction: Transaction, device: DeviceRecord) => Pr
   // range finds any such row. With the list marked incomplete, all rows are read again, and get the level.
   async (transaction, device) => {
     if ((await transaction.scan(["c thread:", "c thread;"], 1)).length) device.isListComplete = undefined;
+  },
+  // Version 3: the device has the number of unread replies of each parent.
+  async (transaction, device) => {
+    for (const key of await transaction.scan<string>(["c thread:", "c thread;"], 2 ** 31 - 1))
+      device.unreadReplies = withRepliesOf(device.unreadReplies, (await transaction.get<Summary>(key))!);
   },
 ];
 

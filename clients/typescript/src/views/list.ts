@@ -2,11 +2,22 @@
 // window is the first rows. Each snapshot has the stored rows, with the outbox's unsent changes applied.
 //
 // The list may be long and changes often. So the view keeps its window in memory, and reads only changed rows
-// again. The store sorts rows by `rowKey`, and so does the view.
-import type { ConversationList, ConversationListSnapshot, ConversationRow } from "../api.ts";
+// again. The store sorts rows by `rowKey`, and so does the view. The store has no index for a filter, so a
+// view with one reads all rows once, and keeps all that match.
+import type { ConversationList, ConversationListSnapshot, ConversationRow, ListOptions } from "../api.ts";
 import type { Context, Signal } from "../context.ts";
 import type { Summary } from "../core/model.ts";
-import { badgeAt, levelEndsMs, toRow, unreadOf, withBadgeOf, withOutbox } from "../core/rows.ts";
+import {
+  badgeAt,
+  levelEndsMs,
+  repliesOf,
+  toRow,
+  unreadOf,
+  withBadgeOf,
+  withOutbox,
+  withRepliesOf,
+} from "../core/rows.ts";
+import { threadRoot } from "../ids.ts";
 import { partOf, rowKey, type ListPart, type Records } from "../store/records.ts";
 import { LiveView, reuse, reuseFields } from "./view.ts";
 
@@ -19,20 +30,30 @@ interface Entry {
   row?: ConversationRow;
 }
 
-const toEntry = (summary: Summary): Entry => ({ key: rowKey(summary), summary });
 const byKey = (one: Entry, other: Entry) => (one.key < other.key ? -1 : 1);
 
 export class ListView extends LiveView<ConversationListSnapshot> implements ConversationList {
   readonly #part: ListPart;
+  readonly #filter: ListOptions["filter"];
   #size = PAGE_ROWS;
   /** The first stored rows of the part. There is one more than the window shows, if the store has it. */
   #entries: Entry[] = [];
   /** The rows that have changed since they were read. Unset: all. */
   #changed: Set<string> | undefined;
 
-  constructor(context: Context, part: ListPart) {
+  constructor(context: Context, part: ListPart, filter: ListOptions["filter"]) {
     super(context, { rows: [], unreadTotal: 0, badge: 0, hasMore: false, loading: true });
     this.#part = part;
+    this.#filter = filter;
+  }
+
+  #toEntry = (summary: Summary): Entry => ({ key: rowKey(summary, this.#part), summary });
+
+  #includes(summary: Summary) {
+    const [part, filter, isThread] = [partOf(summary), this.#filter, threadRoot(summary.conversation_id)];
+    if (filter === "threads") return part !== "hidden" && isThread;
+    if (filter === "mentions") return part !== "hidden" && summary.state?.mentions;
+    return part === this.#part && !(filter && isThread);
   }
 
   loadMore = (count?: number) => {
@@ -58,14 +79,20 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
 
   /** Reads the changed rows, and those that the window lacks at its end. */
   async #readEntries(records: Records, changed: Set<string> | undefined, count: number) {
-    const lastKey = changed && this.#entries.at(-1)?.key;
-    if (!lastKey) return (await records.rows(this.#part, count)).map(toEntry);
+    const toEntry = this.#toEntry;
+    // With a filter no row is unknown. "~" is after each key.
+    const lastKey = changed && (this.#filter ? "~" : this.#entries.at(-1)?.key);
+    if (!lastKey) {
+      if (!this.#filter) return (await records.rows(this.#part, count)).map(toEntry);
+      const all = (await records.rows("listed")).concat(await records.rows("archived"));
+      return all.filter(summary => this.#includes(summary)).map(toEntry);
+    }
     const kept = this.#entries.filter(entry => !changed.has(entry.summary.conversation_id));
     // A changed row after `lastKey` is left to the scan below, because unknown rows may come before it.
     for (const summary of await Promise.all([...changed].map(id => records.row(id)))) {
-      if (summary && partOf(summary) === this.#part && rowKey(summary) <= lastKey)
-        kept.push(toEntry(summary));
+      if (summary && this.#includes(summary) && rowKey(summary) <= lastKey) kept.push(toEntry(summary));
     }
+    if (this.#filter) return kept;
     const added = await records.rows(this.#part, count - kept.length, lastKey);
     // A row may have moved to the end in a transaction whose signal has not arrived yet. Drop its old copy.
     const addedIds = new Set(added.map(summary => summary.conversation_id));
@@ -96,12 +123,13 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
     // Unsent changes can move a row into the window, or out of it.
     const pendingIds = new Set(pending.map(summary => summary.conversation_id));
     const entries = this.#entries.filter(entry => !pendingIds.has(entry.summary.conversation_id));
-    let { unreadTotal, badgeSteps = {} } = device;
+    let { unreadTotal, badgeSteps = {}, unreadReplies } = device;
     for (const stored of pending) {
       const summary = withOutbox(stored, outbox);
       unreadTotal += unreadOf(summary) - unreadOf(stored);
       badgeSteps = withBadgeOf(badgeSteps, summary, stored);
-      if (partOf(summary) === this.#part) entries.push(toEntry(summary));
+      unreadReplies = withRepliesOf(unreadReplies, summary, stored);
+      if (this.#includes(summary)) entries.push(this.#toEntry(summary));
     }
     const shown = entries.sort(byKey).slice(0, size);
 
@@ -120,10 +148,11 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
       nowMs - clockOffsetMs,
     );
 
-    // A row that has no such times stays the same object until its summary changes.
-    const next = shown.map(
-      (entry, index) => (!endsMs[index]!.length && entry.row) || toRow(entry.summary, nowMs),
-    );
+    // A row that has no such times stays the same object until its summary or its replies change.
+    const next = shown.map(({ summary, row }, index) => {
+      const replies = repliesOf(unreadReplies, summary.conversation_id);
+      return !endsMs[index]!.length && row?.unreadReplies === replies ? row : toRow(summary, nowMs, replies);
+    });
     // The app may open each listed id, also one of a kind that this SDK does not know.
     for (const row of next) this.context.listedIds.add(row.id);
     const rows = reuse(previous.rows, next);

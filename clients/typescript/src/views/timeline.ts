@@ -12,7 +12,7 @@ import type { Context, Signal } from "../context.ts";
 import type * as contract from "../contract.ts";
 import { atTime, toItem, withChange } from "../core/messages.ts";
 import type { Change, History, OutboxEntry, Send, StoredMessage, Summary } from "../core/model.ts";
-import { toRow, withOutbox } from "../core/rows.ts";
+import { repliesOf, toRow, withOutbox } from "../core/rows.ts";
 import { CarillonError } from "../errors.ts";
 import { randomId } from "../ids.ts";
 import { MessageCache, readMissing } from "../store/cache.ts";
@@ -53,6 +53,7 @@ interface Stored {
   clockOffsetMs: number;
   history: History;
   summary: Summary | undefined;
+  unreadReplies: number;
   outbox: OutboxEntry[];
   /** The newest entry that is known to exist. */
   lastSeq: number;
@@ -302,6 +303,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       clockOffsetMs: records.device.clockOffsetMs ?? 0,
       history,
       summary,
+      unreadReplies: repliesOf(records.device.unreadReplies, id),
       outbox,
       lastSeq,
       window,
@@ -407,7 +409,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       receipts: this.#members.receipts,
       readSeq: current.state?.read_seq ?? 0,
       draft: current.state?.draft,
-      row: summary && toRow(current, nowMs + clockOffsetMs),
+      row: summary && toRow(current, nowMs + clockOffsetMs, stored.unreadReplies),
       loading: Boolean(request && mayLoad && !error && !window.messages.length),
       error,
     });

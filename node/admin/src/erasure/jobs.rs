@@ -97,7 +97,7 @@ impl AdminService {
     }
 
     /// This node's replica of the shard with all erasures, if it leads.
-    fn erasure_leader(&self) -> Option<Arc<dyn LocalReplica>> {
+    pub(super) fn erasure_leader(&self) -> Option<Arc<dyn LocalReplica>> {
         let shard = self
             .context
             .cluster

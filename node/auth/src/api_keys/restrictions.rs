@@ -1,4 +1,4 @@
-//! What narrows an API key beyond its scopes: an expiry time, users and conversations.
+//! What narrows an API key beyond its scopes: an expiry time, users and conversations, or a tenant.
 //!
 //! An *entry* is a key's part of the TOML file of API keys. Errors repeat nothing from that file,
 //! because a secret may have been pasted anywhere in it.
@@ -19,6 +19,8 @@ pub struct Restrictions {
     pub users: Option<IdPatterns>,
     /// The only conversations that the key can use.
     pub conversations: Option<IdPatterns>,
+    /// The name of the tenant whose key this is. The key then has only the rights of that tenant's users.
+    pub tenant: Option<String>,
 }
 
 /// A list of ids. One that ends with `*` stands for all ids that begin with the rest.
@@ -72,6 +74,7 @@ impl Restrictions {
             expires_at_s: expires_at_s.transpose()?,
             users: users.map(IdPatterns::new).transpose()?,
             conversations: conversations.map(IdPatterns::new).transpose()?,
+            tenant: None,
         })
     }
 
@@ -104,6 +107,9 @@ impl fmt::Display for Restrictions {
         if let Some(at_s) = self.expires_at_s {
             let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at_s));
             writeln!(f, "expires_at = \"{time}\"")?;
+        }
+        if let Some(tenant) = &self.tenant {
+            writeln!(f, "tenant = {tenant:?}")?;
         }
         for (field, patterns) in [
             ("users", &self.users),
@@ -141,6 +147,7 @@ mod tests {
             expires_at_s: Some(86_400),
             users: Some(patterns(&["bot", "o'hara\"\\"])),
             conversations: Some(patterns(&["support:shop,*"])),
+            tenant: None,
         };
         assert_eq!(parse(&restrictions.to_string()), Ok(restrictions));
         assert_eq!(parse(""), Ok(Restrictions::default()));
@@ -152,6 +159,8 @@ mod tests {
     fn unclear_restriction_is_rejected() {
         for (lines, says) in [
             ("users = []", "1 to 1000 ids"),
+            ("tenant = 'acme.*'", "the name of a tenant"),
+            ("tenant = 'acme'\nusers = ['acme.*']", "only the scopes"),
             ("conversations = ['a b']", "has a space"),
             ("expires_at = 'tomorrow'", "a time in UTC"),
             ("expires_at = 2027-06-30", "a time in UTC"),

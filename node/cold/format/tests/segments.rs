@@ -177,6 +177,7 @@ fn documented() -> Vec<Value> {
         changes: None,
         deletes: None,
         is_withheld: false,
+        reached: None,
         expires: None,
         reads: None,
         is_unlisted: false,

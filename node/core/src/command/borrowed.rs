@@ -31,6 +31,8 @@ pub struct SendMessageRef<'a> {
     pub expiry: Option<Expiry>,
     /// See [`SendMessage`].
     pub first_attempt: Option<TimestampMs>,
+    /// See [`SendMessage`].
+    pub consenting: Option<&'a [UserId]>,
 }
 
 impl TypedCommand for SendMessageRef<'_> {

@@ -48,6 +48,7 @@ impl Command {
             Command::ChangeUserSettings(command) => command.user == *user,
             Command::SpendBudget(command) => command.user == *user,
             Command::CountInvitations(command) => command.user == *user,
+            Command::CountMentions(command) => command.user == *user,
             Command::RewindInbox(command) => command.user == *user,
             Command::EraseFromReport(command) => command.user == *user,
             Command::SetPushTarget(command) => command.user == *user,
@@ -108,6 +109,8 @@ impl Command {
             | Command::ResolveReport(_)
             | Command::RecordErasure(_)
             | Command::ChangeErasure(_)
+            | Command::ChangeTenant(_)
+            | Command::LimitRetention(_)
             | Command::UpdateFootprints(_)
             | Command::Checksum(_)
             | Command::Split(_)

@@ -1,5 +1,5 @@
-//! Contacts and blocks: the relation between the two users of a direct conversation, its effect on
-//! their messages, and each user's contact record of the other.
+//! Contacts and blocks: the relation between the two users of a direct conversation, and each user's
+//! contact record of the other. [`Writer`] applies the relation to their messages.
 //!
 //! A contact request and its acceptance are system messages in the direct conversation, so both
 //! users get them in order with the messages. All other changes are sent only to the devices of the
@@ -19,10 +19,8 @@
 
 use crate::apply::{Apply, ApplyContext, SideEffect};
 use crate::command::{ChangeRelation, UpdateBlocker, UpdateContact};
-use crate::contacts::consent::{Who, is_recent};
-use crate::contacts::{
-    BlockMode, ContactChange, ContactState, ContactStatus, RelationChange, RequestMessage, TAGS_MAX,
-};
+use crate::contacts::consent::is_recent;
+use crate::contacts::{ContactChange, ContactState, ContactStatus, RelationChange, TAGS_MAX};
 use crate::error::CommandError;
 use crate::feeds::apply::following;
 use crate::ids::{ConversationId, TimestampMs, UserId};
@@ -32,89 +30,11 @@ use crate::notifications::apply::pending::{self as notifications, Change};
 use crate::records::{ContactRecord, ConversationHead, InboxEntry, Relation, Side};
 use crate::reply::RelationChanged;
 use crate::threads::apply::triggers as thread_triggers;
-use crate::timeline::apply::entries::{NewEntry, append, create_direct};
+use crate::timeline::apply::entries::{append, create_direct};
+use crate::timeline::apply::writer::Writer;
 use crate::timeline::delivery::ContactLink;
 use crate::timeline::system_message;
-use crate::view::{ReadView, View};
-
-/// How a message to the other user of a direct conversation is handled.
-#[derive(Debug, Default)]
-pub(crate) struct RecipientPolicy {
-    /// The recipient never gets the message.
-    pub is_withheld: bool,
-    /// The relation after the message, if the message changes it.
-    pub relation: Option<Relation>,
-}
-
-/// Decides how a message in a new or guarded direct conversation is handled.
-/// `side` is the sender's, and `can_message` is the recipient's setting. That is in another shard,
-/// so the node looks it up only after [`CommandError::NeedsLookup`].
-pub(crate) fn recipient_policy(
-    view: &impl ReadView,
-    keys: &ConversationKeys<'_>,
-    side: Side,
-    can_message: Option<Who>,
-) -> Result<RecipientPolicy, CommandError> {
-    let check_first = |is_contact| match can_message {
-        None => Err(CommandError::NeedsLookup),
-        Some(who) if who.includes(is_contact) => Ok(()),
-        Some(_) => Err(CommandError::NotAContact),
-    };
-    // Without a relation the conversation is new, and the users are strangers. The message stores
-    // none: a conversation without a relation counts as open.
-    let Some(mut relation) = keys.relation().get(view) else {
-        return check_first(false).map(|()| RecipientPolicy::default());
-    };
-    let is_withheld = is_shadow_blocked(&relation, side)?;
-    if relation.is_open {
-        return Ok(RecipientPolicy {
-            is_withheld,
-            relation: None,
-        });
-    }
-    // A recipient who has asked for the contact counts as a contact of the sender.
-    check_first(relation.requested[side.other() as usize])?;
-    // The recipient never sees a withheld message, so the next one is a first message again.
-    relation.is_open = !is_withheld;
-    Ok(RecipientPolicy {
-        is_withheld,
-        relation: relation.is_open.then_some(relation),
-    })
-}
-
-/// Whether a change by one of the two users stays visible to them alone (shadow block). An error
-/// when either has blocked the other openly.
-fn is_shadow_blocked(relation: &Relation, side: Side) -> Result<bool, CommandError> {
-    if relation.blocks[side as usize].is_some() {
-        return Err(CommandError::RecipientBlocked);
-    }
-    match relation.blocks[side.other() as usize] {
-        Some(BlockMode::Reject) => Err(CommandError::BlockedByRecipient),
-        block_mode => Ok(block_mode == Some(BlockMode::Shadow)),
-    }
-}
-
-/// [`is_shadow_blocked`] for a change of an existing message, and for a reply in its thread.
-pub(crate) fn is_change_shadow_blocked(
-    view: &impl ReadView,
-    keys: &ConversationKeys<'_>,
-    head: &ConversationHead,
-    conversation: &ConversationId,
-    actor: &UserId,
-) -> Result<bool, CommandError> {
-    // A thread has no relation. That of its parent conversation applies.
-    if let Some((parent, _)) = conversation.root() {
-        let keys = ConversationKeys::new(&parent);
-        let head = keys.head().get(view).unwrap_or_default();
-        return is_change_shadow_blocked(view, &keys, &head, &parent, actor);
-    }
-    if !head.is_guarded {
-        return Ok(false);
-    }
-    let relation = keys.relation().get(view).unwrap_or_default();
-    let side = Side::of(conversation, actor).ok_or(CommandError::NotAMember)?;
-    is_shadow_blocked(&relation, side)
-}
+use crate::view::View;
 
 impl Apply for ChangeRelation {
     fn apply(
@@ -146,9 +66,9 @@ impl Apply for ChangeRelation {
         let mut request_message = None;
         match change {
             RelationChange::Request(message) => {
-                let is_withheld = is_shadow_blocked(&relation, side)?;
+                let writer = Writer::speaking(view, cx.at, &conversation, &actor)?;
                 if request(&mut relation, side, cx.at) {
-                    request_message = Some((message, is_withheld));
+                    request_message = Some((message, writer));
                 }
             }
             RelationChange::Delete => relation.requested = [false; 2],
@@ -163,15 +83,14 @@ impl Apply for ChangeRelation {
 
         // The new version orders this change among the others when it reaches the contact records.
         let mut system_message_seq = None;
-        if let Some((request_message, is_withheld)) = request_message {
+        if let Some((request_message, writer)) = request_message {
             let is_new = head.is_none();
             let mut head = head.unwrap_or_else(|| ConversationHead::direct(&conversation));
-            let request = ContactRequest {
-                is_mutual: relation.requested == [true; 2],
-                request_message,
-                is_withheld,
-            };
-            let message = append(view, cx, &keys, &mut head, request.system_message(actor));
+            let entry = writer.entry(|actor| match relation.requested {
+                [true, true] => system_message::contact_accepted(actor),
+                _ => system_message::contact_requested(actor, &request_message),
+            });
+            let message = append(view, cx, &keys, &mut head, entry);
             if is_new {
                 create_direct(view, cx, &keys, &conversation, message.at);
             }
@@ -216,28 +135,6 @@ fn request(relation: &mut Relation, side: Side, now: TimestampMs) -> bool {
     }
     *announced_at = Some(now);
     true
-}
-
-/// A contact request, or its acceptance.
-struct ContactRequest {
-    is_mutual: bool,
-    request_message: RequestMessage,
-    is_withheld: bool,
-}
-
-impl ContactRequest {
-    fn system_message(&self, actor: UserId) -> NewEntry {
-        NewEntry {
-            is_withheld: self.is_withheld,
-            ..NewEntry::system_message(actor, |actor| {
-                if self.is_mutual {
-                    system_message::contact_accepted(actor)
-                } else {
-                    system_message::contact_requested(actor, &self.request_message)
-                }
-            })
-        }
-    }
 }
 
 /// Updates the contact record of one of the two users when the system message of a request or its

@@ -26,10 +26,18 @@ pub const BUDGET_PERIOD_MS: i64 = 24 * 60 * 60 * 1000;
 /// The time for which a contact request or an invitation limits further ones to the same user, in
 /// milliseconds: one week.
 pub const REPEAT_PERIOD_MS: i64 = 7 * BUDGET_PERIOD_MS;
+
+/// The time after its last inviter's call at which an invitation ends.
+pub const INVITATION_TTL_MS: i64 = 30 * BUDGET_PERIOD_MS;
 /// The maximum number of members who invite one user to one group within [`REPEAT_PERIOD_MS`].
 pub const RECENT_INVITERS_MAX: u32 = 10;
 /// The maximum number of groups to which one user invites another within [`REPEAT_PERIOD_MS`].
 pub const RECENT_GROUPS_MAX: u32 = 5;
+/// The maximum number of posts and comments with which one user reaches another, who is no contact,
+/// within [`BUDGET_PERIOD_MS`]. Each may give that user a row.
+pub const RECENT_MENTIONS_MAX: u32 = 10;
+/// The maximum number of such users within that time. It bounds the record of their counts.
+pub const RECENTLY_MENTIONED_MAX: usize = 1_000;
 
 /// Whether a contact request or an invitation of the time `at` still limits further ones.
 pub(crate) fn is_recent(at: TimestampMs, now: TimestampMs) -> bool {

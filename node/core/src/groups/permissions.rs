@@ -40,7 +40,11 @@ pub enum Action {
 pub fn allows(role: Role, action: Action, rules: GroupRules) -> bool {
     // The owner has all rights of an admin.
     let is_admin = role != Role::Member;
-    let is_permitted = |group_permission| is_admin || group_permission == GroupPermission::Everyone;
+    let is_permitted = |group_permission| match group_permission {
+        GroupPermission::Everyone => true,
+        GroupPermission::Admins => is_admin,
+        GroupPermission::Nobody => false,
+    };
     match action {
         Action::Participate => true,
         Action::Send => is_permitted(rules.send_permission),

@@ -69,6 +69,8 @@ pub enum GroupPermission {
     Everyone = 1,
     /// The owner and the admins.
     Admins = 2,
+    /// No member. Only [`GroupRules::reply_permission`] has this value, which turns threads off.
+    Nobody = 3,
 }
 
 /// The part of the timeline that a member sees.
@@ -139,9 +141,24 @@ pub struct GroupRules {
     /// The members who may reply in threads; none: those who may send. A [`SettingsChange`] cannot
     /// set it back to none.
     pub reply_permission: Option<GroupPermission>,
+    /// The maximum age of entries that the tenant allows, in days; 0: unlimited. No member changes it.
+    #[codec(default)]
+    pub tenant_retention_days: u32,
 }
 
 impl GroupRules {
+    /// The retention that applies: the conversation's own, or its tenant's if that is shorter.
+    pub fn effective_retention(&self) -> Retention {
+        let days = match (self.retention.days, self.tenant_retention_days) {
+            (0, days) | (days, 0) => days,
+            (own, of_tenant) => own.min(of_tenant),
+        };
+        Retention {
+            days,
+            ..self.retention
+        }
+    }
+
     /// The rules of the threads of a conversation with these rules.
     /// A thread's members see all its replies. The rules that are not inherited keep their
     /// defaults.
@@ -151,6 +168,7 @@ impl GroupRules {
             send_permission: self.reply_permission.unwrap_or(self.send_permission),
             history_visibility: HistoryVisibility::FromStart,
             retention: self.retention,
+            tenant_retention_days: self.tenant_retention_days,
             slow_mode_s: self.slow_mode_s,
             mention_all_permission: self.mention_all_permission,
             list_members_permission: self.list_members_permission,
@@ -172,6 +190,7 @@ impl Default for GroupRules {
             mention_all_permission: GroupPermission::default(),
             list_members_permission: GroupPermission::default(),
             reply_permission: None,
+            tenant_retention_days: 0,
         }
     }
 }

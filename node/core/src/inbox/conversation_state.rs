@@ -5,7 +5,7 @@
 
 use carillon_codec::{Decode, Encode};
 
-use crate::ids::Seq;
+use crate::ids::{Seq, TimestampMs};
 use crate::records::{ConversationRow, Draft, DraftRecord};
 use crate::users::settings::NotificationSetting;
 
@@ -47,6 +47,8 @@ pub struct ConversationStateChange {
     pub draft: Option<Draft>,
     /// The history to hide.
     pub hidden: Option<HideHistory>,
+    /// The time of the only stored draft that `draft` may replace; none: any.
+    pub replaces_draft_at: Option<TimestampMs>,
 }
 
 /// A conversation row, its draft and its next mention: all that a user's conversation list shows.

@@ -187,6 +187,8 @@ pub struct ConversationPreferences {
     /// Entries through this one are hidden from the user.
     #[codec(default)]
     pub hidden_through: Seq,
+    /// The conversation is the thread of a post that mentions the user. It ends with `marked_unread`.
+    pub is_root_mentioned: bool,
 }
 
 impl ConversationPreferences {
@@ -201,6 +203,11 @@ impl ConversationRow {
     #[inline]
     pub fn is_member(&self) -> bool {
         self.last_delivered != Seq(0) && !self.left
+    }
+
+    /// The number of unread mentions that clients get. That in the root of a thread counts, too.
+    pub fn all_mentions(&self) -> u32 {
+        self.mentions + u32::from(self.preferences.is_root_mentioned)
     }
 
     /// The inbox entry of the last change of the row.

@@ -46,6 +46,7 @@ impl Apply for RunTimer {
             Timer::CheckThreads(of, first, user) => {
                 thread_timers::check(view, cx, (of, first, user), at)
             }
+            Timer::CheckGuests(of, from) => thread_timers::check_guests(view, cx, (of, from), at),
             Timer::AddMentioned(thread) => thread_timers::add_mentioned(view, cx, &thread, at),
             Timer::ExpireRow(user, of) => thread_rows::expire_row(view, cx, (user, of), at),
             Timer::DeleteReport(report) => reports::delete(view, cx, report, at),

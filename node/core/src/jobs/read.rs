@@ -188,12 +188,12 @@ fn is_undelivered(view: &impl ReadView, group: &ConversationId, seq: Seq) -> boo
 /// The command for the members whom a message mentions by name; none if it is deleted.
 fn mentions(view: &impl ReadView, group: &ConversationId, seq: Seq) -> Option<NotifyMembers> {
     let keys = ConversationKeys::new(group);
-    let (head, message) = (keys.head().get(view)?, message(view, group, seq)?);
+    let (head, mut message) = (keys.head().get(view)?, message(view, group, seq)?);
     // An edit notifies no user, so the first content counts. An edited message has that content in
     // its edit record 0.
     let first = keys.edit_records().get(view, (seq, 0));
-    let content = first.map_or(message.content, |first| first.content);
-    let Mentions::Users(mut users) = Mentions::of(&content) else {
+    message.content = first.map_or(message.content, |first| first.content);
+    let Mentions::Users(mut users) = Mentions::of_message(&message) else {
         return None;
     };
     let is_member = |user: &UserId| head.find_member(keys.members().get(view, user)).is_some();

@@ -52,7 +52,7 @@ pub enum Timer {
     /// Deletes the records of a group without members.
     #[codec(tag = Timer::PURGE_GROUP)]
     PurgeGroup(ConversationId),
-    /// Ends a request to join or to follow, or the rejection that keeps a user out.
+    /// Ends an invitation, a request to join or to follow, or the rejection that keeps a user out.
     #[codec(tag = Timer::EXPIRE_JOIN_RECORD)]
     ExpireJoinRecord(ConversationId, UserId),
     /// Deletes a resolved report.
@@ -80,7 +80,11 @@ pub enum Timer {
     /// thread, or a parent and the root at which it continues.
     #[codec(tag = Timer::CHECK_THREADS)]
     CheckThreads(ConversationId, Seq, Option<UserId>),
-    /// Adds the users whom a post mentions to this thread of the post.
+    /// Removes the guests of a thread whose time has ended, or who have lost it. The user is the guest at
+    /// which it continues.
+    #[codec(tag = Timer::CHECK_GUESTS)]
+    CheckGuests(ConversationId, Option<UserId>),
+    /// Makes the users whom a post mentions guests of this thread of the post.
     #[codec(tag = Timer::ADD_MENTIONED)]
     AddMentioned(ConversationId),
     /// Hides a user's row of a quiet thread, and later deletes it.
@@ -104,6 +108,7 @@ impl Timer {
     pub(crate) const PRUNE_DEDUPS: u8 = 8;
     pub(crate) const PURGE_REACTIONS: u8 = 5;
     pub(crate) const CHECK_THREADS: u8 = 17;
+    pub(crate) const CHECK_GUESTS: u8 = 21;
     pub(crate) const ADD_MENTIONED: u8 = 18;
     pub(crate) const EXPIRE_ROW: u8 = 19;
     pub(crate) const FILE: u8 = 64;
@@ -118,6 +123,7 @@ impl Timer {
             | Timer::ExpireJoinRecord(conversation, _)
             | Timer::Trim(conversation)
             | Timer::CheckThreads(conversation, ..)
+            | Timer::CheckGuests(conversation, _)
             | Timer::AddMentioned(conversation)
             | Timer::PurgeReactions(conversation, _) => conversation.slot(),
             Timer::DeleteReport(report) => report.slot,

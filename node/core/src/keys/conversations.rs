@@ -19,8 +19,8 @@ use crate::ids::{ClientMessageId, ConversationId, MessageId, Seq, TimestampMs, U
 use crate::jobs::timers::Timer;
 use crate::records::{
     AnnotationRecord, AuthorRecord, ConversationHead, ConversationInfo, ConversationKind,
-    DedupRecord, DepartureRecord, EditRecord, InvitationRecord, InviteCodeRecord, JoinRecord,
-    JoinedThread, MemberRecord, MembersMarker, MessageAnnotations, MessageRecord,
+    DedupRecord, DepartureRecord, EditRecord, GuestRecord, InvitationRecord, InviteCodeRecord,
+    JoinRecord, JoinedThread, MemberRecord, MembersMarker, MessageAnnotations, MessageRecord,
     OffloadedRangeRecord, OutboxRecord, OwnReactions, OwnerRecord, ReaderRecord, Relation,
     RevisionRecord, SeqBlock, SupportRecord, ThreadRecord, WebhookRecord,
 };
@@ -102,7 +102,9 @@ crate::kinds! {
     MEMBERS_MARKER = 54: members_marker() -> Key<MembersMarker>, erase: Keep;
     /// The threads of the messages, by their root.
     THREAD = 130: threads() -> Table<Seq, ThreadRecord>, cached: true, erase: Keep;
-    /// The threads of which a user is a member, by their root.
+    /// The guests of the thread.
+    GUEST = 132: guests() -> Table<UserId, GuestRecord>, erase: Keep;
+    /// The threads of which a user is a member or a guest, by their root.
     JOINED_THREAD = 131: joined_threads(user: &UserId) -> Table<Seq, JoinedThread>,
         cached: true, erase: Keep;
 }

@@ -27,19 +27,19 @@ use crate::jobs::timers::Timer;
 use crate::jobs::{Due, Job, Priority};
 use crate::ledger::LedgerEntry;
 use crate::moderation::audit::AuditId;
-use crate::moderation::reports::{ReportId, ReportState};
+use crate::moderation::reports::{OriginalCopy, ReportId, ReportState};
 use crate::names::{Term, UserList};
 use crate::notifications::push::TokenHash;
 use crate::records::{
     AuditRecord, ConversationKind, DeadLetterRecord, ErasureProgress, ErasureRecord, ExpiredSteps,
     FileRecord, FileRewrite, FiltersRecord, ReferenceRecord, ReportRecord, ReportedMessageRecord,
-    ReporterRecord, RoleRecord, SegmentUse, SourceShard, StatementRecord, TokenOwners,
-    WebhookRecord,
+    ReporterRecord, RoleRecord, SegmentUse, SourceShard, StatementRecord, TenantRecord,
+    TokenOwners, WebhookRecord,
 };
 use crate::reply::StepRecord;
 use crate::retries::idempotency::{IdempotencyKey, Step};
 use crate::retries::numbering::LastCommands;
-use crate::tenants::Tenant;
+use crate::tenants::{Tenant, TenantId};
 use crate::tiers::SegmentId;
 use crate::webhooks::{EventId, OF_CONVERSATION, OF_INBOX, OF_REPORT, TimelineId};
 
@@ -59,6 +59,9 @@ crate::kinds! {
     /// The copies of a report's messages.
     REPORTED_MESSAGE = 73:
         reported_messages(report: MessageId) -> Table<Seq, ReportedMessageRecord>,
+        erase: WithReports;
+    /// The copies of the originals of a report's reposts, by the position of the repost.
+    REPORTED_ORIGINAL = 134: reported_originals(report: MessageId) -> Table<Seq, OriginalCopy>,
         erase: WithReports;
     /// The users who have made a report.
     REPORTER = 74: reporters(report: MessageId) -> Table<UserId, ReporterRecord>,
@@ -84,6 +87,10 @@ crate::kinds! {
     FILE_REWRITE = 152: file_rewrite() -> Key<FileRewrite>, erase: Keep;
     /// The footprint index: the places of this slot in which a user has left something.
     FOOTPRINT = 153: footprints(user: &UserId) -> Table<Footprint, ()>, erase: Keep;
+    /// The tenants, in [`TENANTS_SLOT`](crate::records::TENANTS_SLOT).
+    TENANT = 160: tenants() -> Table<TenantId, TenantRecord>, erase: Keep;
+    /// The tenants that have a walk, in the same slot: by the time of its next step.
+    TENANT_WALK = 161: tenant_walks() -> Table<(TimestampMs, TenantId), ()>, erase: Keep;
     /// The audit log, oldest first. It has no content, and must still show who has read or erased
     /// the data of an erased user.
     AUDIT = 90: audit_records() -> Table<AuditId, AuditRecord>, erase: Keep;
@@ -231,6 +238,7 @@ impl Part for Timer {
             Timer::CheckThreads(of, first, user) => {
                 (Timer::CHECK_THREADS, (of, (first, user.as_ref()))).write(key)
             }
+            Timer::CheckGuests(of, from) => (Timer::CHECK_GUESTS, (of, from.as_ref())).write(key),
             Timer::AddMentioned(thread) => (Timer::ADD_MENTIONED, thread).write(key),
             Timer::ExpireRow(user, thread) => (Timer::EXPIRE_ROW, (user, thread)).write(key),
             Timer::File(timer) => (Timer::FILE, timer).write(key),
@@ -268,6 +276,10 @@ impl ParsePart for Timer {
                 Some((of, (first, user))) => Some(Timer::CheckThreads(of, first, Some(user))),
                 None => ParsePart::parse(rest)
                     .map(|(of, (first, ()))| Timer::CheckThreads(of, first, None)),
+            },
+            Timer::CHECK_GUESTS => match ParsePart::parse(rest) {
+                Some((of, from)) => Some(Timer::CheckGuests(of, Some(from))),
+                None => ParsePart::parse(rest).map(|(of, ())| Timer::CheckGuests(of, None)),
             },
             Timer::ADD_MENTIONED => ParsePart::parse(rest).map(Timer::AddMentioned),
             Timer::EXPIRE_ROW => {
@@ -368,6 +380,18 @@ impl Part for Tenant<'_> {
         // The prefix ends with its separator, so the keys of two tenants do not mix. It is empty in
         // a cluster without tenants.
         key.push(self.prefix().as_bytes());
+    }
+}
+
+impl Part for TenantId {
+    fn write(&self, key: &mut RawKey) {
+        key.push(self.prefix().as_bytes());
+    }
+}
+
+impl ParsePart for TenantId {
+    fn parse(bytes: &[u8]) -> Option<TenantId> {
+        TenantId::from_prefix(str::from_utf8(bytes).ok()?)
     }
 }
 

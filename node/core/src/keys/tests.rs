@@ -119,11 +119,15 @@ fn conversation_keys_keep_their_stored_bytes() {
     check(&keys.members_marker(), 54, "team\0");
     check(&keys.threads().key(seq), 130, "team\0#\x07");
     check(&keys.joined_threads(&al).key(seq), 131, "team\0al\0#\x07");
+    check(&keys.guests().key(&al), 132, "team\0al");
     let thread = group("thread:7,team");
     check(&ConversationKeys::new(&thread).head(), 2, "thread:7,team\0");
     let slot = SlotKeys(team.slot());
     check(&slot.active().key((7, team.clone())), 120, "\0\0\0\x07team");
     check(&slot.last_erasure(), 121, "");
+    let acme = crate::tenants::TenantId::from_prefix("acme.").expect("valid");
+    check(&slot.tenants().key(&acme), 160, "acme.");
+    check(&slot.tenant_walks().key((at, acme)), 161, "#\x09acme.");
     check(&slot.last_commands(), 123, "");
     let step = slot.steps().key((TimestampMs(9), (7_u128, 8_u64)));
     check(&step, 124, "#\x09#\0#\x07#\x08");
@@ -194,6 +198,7 @@ fn user_keys_keep_their_stored_bytes() {
     check(&keys.settings(), 42, "al\0");
     check(&keys.budgets().key(2_u8), 46, "al\0\x02");
     check(&keys.contacted().key(&bo), 47, "al\0bo");
+    check(&keys.recent_mentions(), 133, "al\0");
     check(&keys.blockers().key(&bo), 48, "al\0bo");
     check(&keys.blocked(), 49, "al\0");
     check(&keys.push_devices(), 51, "al\0");
@@ -253,6 +258,10 @@ fn timers_of_threads_keep_their_stored_bytes() {
         (check(None), "\x11team\0#\x07"),
         (check(Some(al.clone())), "\x11team\0#\x07al"),
         (Timer::AddMentioned(thread.clone()), "\x12thread:7,team"),
+        (
+            Timer::CheckGuests(thread.clone(), None),
+            "\x15thread:7,team\0",
+        ),
         (Timer::ExpireRow(al, thread), "\x13al\0thread:7,team"),
     ] {
         let (slot, at) = (timer.slot(), TimestampMs(9));
@@ -299,6 +308,11 @@ fn report_keys_keep_their_stored_bytes() {
     check(
         &keys.reported_messages(number).key(Seq(3)),
         73,
+        "#\x07#\x03",
+    );
+    check(
+        &keys.reported_originals(number).key(Seq(3)),
+        134,
         "#\x07#\x03",
     );
     check(&keys.reporters(number).key(&al), 74, "#\x07al");

@@ -23,8 +23,8 @@ use crate::notifications::Subject;
 use crate::records::{
     BlockedUsers, BlockerRecord, BudgetRecord, ContactRecord, ContactedRecord, ConversationRow,
     CursorRecord, DeviceRecord, DraftRecord, FollowCounts, FollowRecord, GroupCount, InboxHead,
-    LedgerPosition, NotificationRecord, PushDevices, PushTargetRecord, ScheduledRecord, SeqBlock,
-    UserRecord, WebhookRecord,
+    LedgerPosition, NotificationRecord, PushDevices, PushTargetRecord, RecentMentions,
+    ScheduledRecord, SeqBlock, UserRecord, WebhookRecord,
 };
 use crate::users::settings::UserSettings;
 
@@ -110,6 +110,8 @@ crate::kinds! {
     BUDGET = 46: budgets() -> Table<u8, BudgetRecord>, erase: Delete;
     /// The other users on whom the user has spent budget.
     CONTACTED = 47: contacted() -> Table<UserId, ContactedRecord>, erase: Delete;
+    /// How often the user has mentioned others today.
+    RECENT_MENTIONS = 133: recent_mentions() -> Key<RecentMentions>, erase: Delete;
     /// Whether other users block the user.
     BLOCKER = 48: blockers() -> Table<UserId, BlockerRecord>, erase: Delete;
     /// The users whom the user blocks.

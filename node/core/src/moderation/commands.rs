@@ -10,7 +10,7 @@ use crate::groups::settings::GroupModeration;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::moderation::audit::AuditId;
 use crate::moderation::reports::{
-    ProfileCopy, ReportDecision, ReportId, ReportSubject, Reporter, Statement,
+    OriginalCopy, ProfileCopy, ReportDecision, ReportId, ReportSubject, Reporter, Statement,
 };
 use crate::records::{AuditRecord, FiltersRecord};
 
@@ -57,6 +57,9 @@ pub struct CreateReport {
     pub profile: Option<Box<ProfileCopy>>,
     /// A new report causes a webhook event.
     pub has_webhook: bool,
+    /// The originals of the reported reposts, by the position of the repost. Other shards have them.
+    #[codec(default)]
+    pub originals: Vec<(Seq, OriginalCopy)>,
 }
 
 /// Stores the decision on a report, unless it has one.

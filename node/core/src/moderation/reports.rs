@@ -14,7 +14,10 @@ use carillon_codec::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::files::{Holder, MediaId};
-use crate::ids::{ConversationId, MessageId, RequestId, SLOTS, Seq, Slot, TimestampMs, UserId};
+use crate::groups::settings::Profile;
+use crate::ids::{
+    ConversationId, ConversationName, MessageId, RequestId, SLOTS, Seq, Slot, TimestampMs, UserId,
+};
 use crate::text::Text;
 
 /// The maximum number of messages in a report.
@@ -223,6 +226,28 @@ pub struct ProfileCopy {
     pub changed_at: TimestampMs,
     /// The encoded protobuf `Profile`.
     pub encoded: Bytes,
+}
+
+/// The copy of a reported group's name and profile.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct GroupCopy {
+    /// The name.
+    pub name: ConversationName,
+    /// The avatar, the announcement and the attributes.
+    pub profile: Profile,
+    /// The users who have written these texts. The erasure of any of them deletes the copy.
+    pub authors: Vec<UserId>,
+}
+
+/// The copy of the post that a reported repost shows.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct OriginalCopy {
+    /// The author of that post.
+    pub sender: UserId,
+    /// When it was sent.
+    pub at: TimestampMs,
+    /// Its encoded protobuf `Content`.
+    pub content: Bytes,
 }
 
 /// The field of the protobuf `Profile` that names a file.

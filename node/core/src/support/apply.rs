@@ -15,7 +15,7 @@ use crate::command::ChangeSupport;
 use crate::erasure::apply::text_authors;
 use crate::error::CommandError;
 use crate::groups::apply::members::{remove_departed, undelivered_periods};
-use crate::groups::settings::{GroupRules, HistoryVisibility, Role};
+use crate::groups::settings::Role;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
 use crate::notifications::apply::jobs;
@@ -24,79 +24,12 @@ use crate::records::{
     ConversationHead, ConversationInfo, ConversationKind, MemberRecord, MessageRecord,
     SupportRecord,
 };
+use crate::support::access::role;
 use crate::support::{SupportChange, SupportState};
-use crate::timeline::apply::entries::{NewEntry, append, delivered_through};
+use crate::timeline::apply::entries::{append, delivered_through};
+use crate::timeline::apply::writer::Writer;
 use crate::timeline::system_message;
-use crate::view::{ReadView, View};
-
-/// A user's role in the team; none: not a member.
-fn role(view: &impl ReadView, team: &ConversationId, user: &UserId) -> Option<Role> {
-    let keys = ConversationKeys::new(team);
-    let head = keys.head().get(view)?;
-    let member = head.find_member(keys.members().get(view, user))?;
-    Some(member.role)
-}
-
-/// Whether a member of the conversation may still act in it: the customer, or an agent who is still
-/// in the team. Always succeeds for other conversations.
-fn may_act(
-    view: &impl ReadView,
-    conversation: &ConversationId,
-    user: &UserId,
-) -> Result<(), CommandError> {
-    match conversation.support_pair() {
-        Some((team, customer)) if customer != *user && role(view, &team, user).is_none() => {
-            Err(CommandError::NotAMember)
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Like [`may_act`], but the support team must also exist. Only for support conversations: any
-/// other one fails.
-pub(crate) fn may_write(
-    view: &impl ReadView,
-    conversation: &ConversationId,
-    sender: &UserId,
-) -> Result<(), CommandError> {
-    customer(view, conversation)?;
-    may_act(view, conversation, sender)
-}
-
-/// The customer of the conversation. An error when its support team does not exist.
-fn customer(view: &impl ReadView, conversation: &ConversationId) -> Result<UserId, CommandError> {
-    let pair = conversation.support_pair();
-    let (team, customer) = pair.ok_or(CommandError::ConversationNotFound)?;
-    let keys = ConversationKeys::new(&team);
-    let info = keys.info().get(view);
-    let head = keys.head().get(view);
-    // A deleted group keeps its head, with no members.
-    let is_there = head.is_some_and(|head| head.member_count > 0);
-    if !is_there || info.is_none_or(|info| info.kind != ConversationKind::SupportTeam) {
-        return Err(CommandError::ConversationNotFound);
-    }
-    Ok(customer)
-}
-
-/// The head of a new support conversation. Only its customer can begin it.
-pub(crate) fn begin(
-    view: &impl ReadView,
-    conversation: &ConversationId,
-    sender: &UserId,
-) -> Result<ConversationHead, CommandError> {
-    if customer(view, conversation)? != *sender {
-        return Err(CommandError::NotAMember);
-    }
-    Ok(ConversationHead {
-        member_count: 1,
-        // Agents who join later must see the earlier messages.
-        rules: GroupRules {
-            history_visibility: HistoryVisibility::FromStart,
-            ..GroupRules::default()
-        },
-        ..ConversationHead::default()
-    })
-}
+use crate::view::View;
 
 /// Updates the support state after a message. `is_new` is true for the first one.
 pub(crate) fn written(
@@ -236,7 +169,8 @@ impl Apply for ChangeSupport {
             return Ok(Box::new(record));
         }
 
-        change_state(view, cx, conversation, actor, &before, &mut record)?;
+        let writer = Writer::managing(view, cx, &conversation, &actor)?;
+        change_state(view, cx, conversation, &writer, &before, &mut record)?;
         Ok(Box::new(record))
     }
 }
@@ -246,7 +180,7 @@ fn change_state(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     conversation: ConversationId,
-    actor: UserId,
+    writer: &Writer,
     before: &SupportRecord,
     record: &mut SupportRecord,
 ) -> Result<(), CommandError> {
@@ -257,7 +191,7 @@ fn change_state(
     let new_agent = new_agent.transpose()?;
 
     let (id, records) = (&conversation, (before, record));
-    let message = append_support_change(view, cx, id, &mut head, actor, records, new_agent);
+    let message = append_support_change(view, cx, id, &mut head, writer, records, new_agent);
     cx.save(view, &keys.head(), &head);
     cx.report_stored(conversation, head.last_seq, message);
     Ok(())
@@ -290,7 +224,7 @@ fn append_support_change(
     cx: &mut ApplyContext<'_>,
     conversation: &ConversationId,
     head: &mut ConversationHead,
-    actor: UserId,
+    writer: &Writer,
     (before, record): (&SupportRecord, &mut SupportRecord),
     new_agent: Option<MemberRecord>,
 ) -> MessageRecord {
@@ -298,9 +232,8 @@ fn append_support_change(
     let delivered = delivered_through(view, &keys, head);
     // Delete the records of former agents who have got all their entries.
     remove_departed(view, &keys, delivered, &members_all(view, conversation));
-    let entry = NewEntry::system_message(actor, |actor| {
-        system_message::support_changed(actor, record.state, record.agent.as_ref())
-    });
+    let entry = writer
+        .entry(|actor| system_message::support_changed(actor, record.state, record.agent.as_ref()));
     let message = append(view, cx, &keys, head, entry);
 
     if let Some(agent) = &before.agent
@@ -351,7 +284,7 @@ pub(crate) fn remove_departed_agent(
         agent: None,
         ..before.clone()
     };
-    let records = (&before, &mut record);
-    let message = append_support_change(view, cx, conversation, head, agent, records, None);
+    let (writer, records) = (Writer::harmless(&agent), (&before, &mut record));
+    let message = append_support_change(view, cx, conversation, head, &writer, records, None);
     cx.report_stored(conversation.clone(), head.last_seq, message);
 }

@@ -15,9 +15,11 @@
 //!
 //! # Files
 //! - `records.rs`: the state of a support conversation.
+//! - `access.rs`: who may write in it.
 //! - `commands.rs`, `apply.rs`: its changes, by a [`SupportChange`] or by a message.
 //! - `read.rs`: one conversation, and the pages of a queue.
 
+pub(crate) mod access;
 pub(crate) mod apply;
 pub(crate) mod commands;
 pub(crate) mod read;

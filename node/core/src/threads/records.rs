@@ -18,7 +18,14 @@ pub struct ThreadRecord {
     pub has_replies: bool,
 }
 
-/// A user's membership in a thread.
+/// A user whom a post or a reply has mentioned, and who is no member of the thread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct GuestRecord {
+    /// When the user stops being a guest.
+    pub ends_at: TimestampMs,
+}
+
+/// Says that a user is a member or a guest of a thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct JoinedThread {
     /// The entry with which the user had joined the parent group; 0 for other parents. A user who

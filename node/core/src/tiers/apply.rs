@@ -2,7 +2,7 @@
 //!
 //! The cold tier is an object store. The leader first copies a range of old messages into a segment
 //! there. [`Offload`] then replaces the range in the state with a record of its location. A command
-//! that must change such a message fails, until [`Rehydrate`] has put the range back.
+//! that must change such a message fails, until `Rehydrate` has put the range back.
 //!
 //! The *head* is a conversation's record with its last entry. An *offload timer* has the time of an
 //! entry: the leader looks at the conversation once that time is old enough. A *dedup record* lets
@@ -16,21 +16,18 @@
 //! neither are messages that have changed since they were copied. A conversation has one offload
 //! timer at most, which its head names.
 
+mod rehydrate;
+
 use std::ops::ControlFlow;
 
 use crate::apply::{Apply, ApplyContext, DEDUP_WINDOW_MS};
-use crate::command::{MoveOffloadTimer, Offload, Rehydrate};
+use crate::command::{MoveOffloadTimer, Offload};
 use crate::error::CommandError;
-use crate::files::apply::uses as file_uses;
 use crate::ids::{ConversationId, Seq, TimestampMs};
 use crate::keys::{ConversationKeys, Key, SlotKeys};
 use crate::kinds;
 use crate::read::offloaded_range_at;
-use crate::records::{
-    ConversationHead, ConversationKind, DedupRecord, EditRecord, MessageRecord,
-    OffloadedRangeRecord, Record as _,
-};
-use crate::tiers::MessageRangeValue;
+use crate::records::{ConversationHead, ConversationKind, DedupRecord, OffloadedRangeRecord};
 use crate::tiers::read::{message_range, processed_through};
 use crate::view::View;
 
@@ -253,73 +250,4 @@ fn expired_dedups(
         }
     });
     are_expired.then_some((dedups, pruned_at))
-}
-
-impl Apply for Rehydrate {
-    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
-        let Rehydrate {
-            conversation,
-            last,
-            values,
-            location,
-        } = self;
-        let keys = ConversationKeys::new(&conversation);
-        // Before a late command, the range may have been rehydrated, changed and offloaded again.
-        let record = keys.offloaded().get(view, last);
-        let Some(record) = record.filter(|record| record.location == location) else {
-            return Ok(());
-        };
-
-        // The proposer has checked the values. Check them again, because a record that does not
-        // decode would crash every replica.
-        let is_good = |value: &MessageRangeValue| {
-            (record.first..=last).contains(&value.seq)
-                && match value.part {
-                    0 => MessageRecord::decode(&value.value).is_ok(),
-                    _ => EditRecord::decode(&value.value).is_ok(),
-                }
-        };
-        let messages = values.iter().filter(|value| value.part == 0).count();
-        if messages != record.messages as usize || !values.iter().all(is_good) {
-            return Ok(());
-        }
-
-        for value in &values {
-            match value.part.checked_sub(1) {
-                None => view.put(&keys.messages().key(value.seq), &value.value),
-                Some(edit) => view.put(&keys.edit_records().key((value.seq, edit)), &value.value),
-            }
-        }
-
-        // A range whose segment is lost comes back as deleted messages. They do not name the files of
-        // the lost contents, so those uses are found by their positions.
-        let is_tombstone = |value: &MessageRangeValue| {
-            let message = MessageRecord::decode(&value.value);
-            message
-                .is_ok_and(|one| one.client_message_id.is_none() && one.changes().deleted.is_some())
-        };
-        if values.iter().all(|one| one.part == 0 && is_tombstone(one)) {
-            // The values of a range are sorted by `seq`.
-            let is_lost = |seq| values.binary_search_by_key(&seq, |one| one.seq).is_ok();
-            file_uses::release_lost(view, cx, &conversation, is_lost);
-        }
-
-        view.delete(&keys.offloaded().key(last));
-        update_segment_use(view, cx, &conversation, &record, u64::saturating_sub);
-
-        if let Some(mut head) = keys.head().get(view) {
-            // The range must be offloaded again, so the timer gets a negative time, which is due at
-            // once. It is less than all earlier ones, so that a late `MoveOffloadTimer` does not
-            // match it.
-            let at = head.offload_at.unwrap_or_default().0.min(-cx.at.0);
-            set_timer(
-                view,
-                &keys,
-                &mut head,
-                Some(TimestampMs(at.saturating_sub(1))),
-            );
-            cx.save(view, &keys.head(), &head);
-        }
-        Ok(())
-    }
 }

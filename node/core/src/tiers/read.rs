@@ -428,6 +428,7 @@ fn tombstone(range: &OffloadedRangeRecord, distance: u64, deleted_at: TimestampM
         is_unlisted: false,
         changed: None,
         last_message: None,
+        reached: None,
     };
     record.encoded()
 }
@@ -468,7 +469,7 @@ pub fn is_past_retention(view: &impl ReadView, range: &OffloadedRange, now: Time
         keys.offloaded().get(view, range.last),
     );
     head.zip(record).is_some_and(|(head, record)| {
-        let retention = head.rules.retention;
+        let retention = head.rules.effective_retention();
         retention
             .ends(record.last_at)
             .is_some_and(|ends| ends <= now)

@@ -28,6 +28,9 @@ pub struct SendMessage {
     /// When the message was first sent; none: recently, or not known. A conversation remembers ids
     /// only for a limited time. It rejects an older retry, which it could store a second time.
     pub first_attempt: Option<TimestampMs>,
+    /// The mentioned users who accept a message of the sender. None: the caller has not asked them, and
+    /// may get [`crate::CommandError::MentionsUnchecked`]. With `can_message`, none means all.
+    pub consenting: Option<Vec<UserId>>,
 }
 
 /// Imports a message that was sent in another system.

@@ -4,6 +4,8 @@
 //! from which that shard updates unread counts, mentions and lists. The core has no generated
 //! protobuf types, so it reads the two fields of mentions from the wire format itself.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use carillon_codec::{Decode, DecodeError, Encode, Reader};
 
@@ -76,27 +78,56 @@ impl Mentions {
     /// The state of large groups depends on the result, so it must stay the same for the same bytes
     /// in all releases.
     pub fn of(content: &[u8]) -> Mentions {
-        Mentions::find(content).unwrap_or_default()
+        match Mentions::find(content, false).unwrap_or_default() {
+            (_, true) => Mentions::Everyone,
+            (users, false) => Mentions::from(users),
+        }
     }
 
-    fn find(content: &[u8]) -> Result<Mentions, DecodeError> {
+    /// The mentions that count in a stored message.
+    pub fn of_message(message: &MessageRecord) -> Mentions {
+        match &message.reached {
+            Some(reached) if reached.has_all => Mentions::Everyone,
+            Some(reached) => Mentions::from(reached.users.clone()),
+            None => Mentions::of(&message.content),
+        }
+    }
+
+    /// The distinct users whom a content names, in its order, also if it mentions all members.
+    pub fn named(content: &[u8]) -> Vec<UserId> {
+        let (mut users, _) = Mentions::find(content, true).unwrap_or_default();
+        let mut seen = BTreeSet::new();
+        users.retain(|user| seen.insert(user.clone()));
+        users
+    }
+
+    /// The named users, and whether the content mentions all. That ends the search, unless `is_whole`.
+    fn find(content: &[u8], is_whole: bool) -> Result<(Vec<UserId>, bool), DecodeError> {
         let mut reader = Reader::borrowed("content", content);
-        let mut users = Vec::new();
-        while let Some(field) = next_field(&mut reader)? {
+        let (mut users, mut mentions_all) = (Vec::new(), false);
+        while (is_whole || !mentions_all)
+            && let Some(field) = next_field(&mut reader)?
+        {
             match field {
                 Field::Bytes(MENTIONED_USER_IDS, id) => {
                     // An invalid id names no user, and is left out.
                     users.extend(UserId::from_stored(Bytes::copy_from_slice(id)));
                 }
-                Field::Number(MENTIONS_ALL, 1..) => return Ok(Mentions::Everyone),
+                Field::Number(MENTIONS_ALL, 1..) => mentions_all = true,
                 _ => {}
             }
         }
-        Ok(if users.is_empty() {
+        Ok((users, mentions_all))
+    }
+}
+
+impl From<Vec<UserId>> for Mentions {
+    fn from(users: Vec<UserId>) -> Mentions {
+        if users.is_empty() {
             Mentions::Nobody
         } else {
             Mentions::Users(users)
-        })
+        }
     }
 }
 
@@ -159,11 +190,7 @@ impl DeliveryInfo {
             .cloned()
             .collect();
         Some(DeliveryInfo {
-            mentions: if mentioned_here.is_empty() {
-                Mentions::Nobody
-            } else {
-                Mentions::Users(mentioned_here)
-            },
+            mentions: Mentions::from(mentioned_here),
             ..self.clone()
         })
     }
@@ -173,7 +200,7 @@ impl DeliveryInfo {
         // `countable` is false for a system message, whose content is no `Content`. Only such a
         // message changes a size class, contacts or invitations.
         let (mentions, size, is_mutual, invitation) = if record.countable {
-            (Mentions::of(&record.content), None, None, None)
+            (Mentions::of_message(record), None, None, None)
         } else {
             (
                 Mentions::Nobody,

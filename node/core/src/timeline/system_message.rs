@@ -47,6 +47,7 @@ const TRIMMED: u8 = 16;
 const SUPPORT_CHANGED: u8 = 17;
 const MEMBERS_INVITED: u8 = 18;
 const INVITATIONS_ENDED: u8 = 19;
+const USERS_MENTIONED: u8 = 20;
 
 /// The wire type of a field that is a message.
 const LENGTH_DELIMITED: u64 = 2;
@@ -365,6 +366,16 @@ pub fn deleted(actor: &UserId) -> Bytes {
 /// `ContactRequested { actor_id, message }`.
 pub fn contact_requested(actor: &UserId, message: &RequestMessage) -> Bytes {
     content(CONTACT_REQUESTED, TextChange::new(actor, message.as_str()))
+}
+
+/// `UsersMentioned { actor_id }`. It does not name the users, so it does not tell who has rejected.
+pub(crate) fn users_mentioned(actor: &UserId) -> Bytes {
+    content(USERS_MENTIONED, TextChange::new(actor, ""))
+}
+
+/// Whether the content is the system message that tells users of their mention in a post.
+pub(crate) fn is_users_mentioned(content: &[u8]) -> bool {
+    Parts::of(content).is_some_and(|system_message| system_message.change == USERS_MENTIONED)
 }
 
 /// `ContactAccepted { actor_id }`.

@@ -41,6 +41,10 @@ pub enum Expense {
         /// The number of bytes.
         size_bytes: u64,
     },
+    /// A [`Self::FilterReport`] about the user's notes to themselves. These cost no other user anything,
+    /// so they must not use up that budget. Needs cluster version 2.
+    #[codec(tag = 6)]
+    NotesReport(u64),
 }
 
 impl Expense {
@@ -52,6 +56,7 @@ impl Expense {
             Expense::Report(..) => 3,
             Expense::FilterReport(_) => 4,
             Expense::Storage { .. } => 5,
+            Expense::NotesReport(_) => 6,
         }
     }
 }

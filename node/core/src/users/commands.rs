@@ -99,3 +99,15 @@ pub struct CountInvitations {
     /// The users who get an invitation, because the inviter may not add them directly.
     pub invitees: Vec<UserId>,
 }
+
+/// Counts the mentions of one post or comment against their sender's limits. The reply says for each
+/// mentioned user whether the limits allow it.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct CountMentions {
+    /// The sender.
+    pub user: UserId,
+    /// The mentioned users, each once.
+    pub mentioned: Vec<UserId>,
+    /// The sender's budget of new contacts.
+    pub new_contacts_per_day: u32,
+}

@@ -115,6 +115,7 @@ fn any_timed_command() -> impl Strategy<Value = Command> {
             prop::option::of(any_user())
         )
             .prop_map(|(of, seq, user)| Timer::CheckThreads(of, Seq(seq), user)),
+        any_conversation().prop_map(|thread| Timer::CheckGuests(thread, None)),
         any_conversation().prop_map(Timer::AddMentioned),
         (any_user(), any_conversation()).prop_map(|(user, of)| Timer::ExpireRow(user, of)),
     ];
@@ -487,6 +488,7 @@ fn any_row_change() -> impl Strategy<Value = ConversationStateChange> {
                     through: Seq(through),
                     hides_conversation,
                 }),
+                replaces_draft_at: pinned.map(|is_set| TimestampMs(is_set.into())),
             }
         })
 }
@@ -608,6 +610,7 @@ pub fn any_command() -> impl Strategy<Value = Command> {
                     can_message: is_checked.then_some(Who::Contacts),
                     expiry,
                     first_attempt: first_attempt.map(TimestampMs),
+                    consenting: None,
                 })
             }),
         (
@@ -720,6 +723,13 @@ pub fn any_command() -> impl Strategy<Value = Command> {
             Command::from(BeginThread {
                 conversation,
                 root_sender,
+            })
+        }),
+        (any_user(), any_user(), any::<u32>()).prop_map(|(user, other, new_contacts_per_day)| {
+            Command::from(carillon_core::command::CountMentions {
+                user,
+                mentioned: vec![other],
+                new_contacts_per_day,
             })
         }),
         any_own_command(),

@@ -57,7 +57,7 @@ proptest! {
     fn commands_with_a_thread_id_or_a_reply_permission_need_version_2(command in any_command()) {
         // Random texts practically never contain these.
         let text = format!("{command:?}");
-        let is_new = ["BeginThread(", "reply_permission: Some(", "thread:"].map(|new| text.contains(new));
+        let is_new = ["BeginThread(", "CountMentions(", "reply_permission: Some(", "thread:"].map(|new| text.contains(new));
         let expected = match command {
             Command::NextVersion(_) => ClusterVersion::MAX.next(),
             _ if is_new.contains(&true) => ClusterVersion::V2,
@@ -77,6 +77,7 @@ proptest! {
                 can_message: message.can_message,
                 expiry: message.expiry,
                 first_attempt: message.first_attempt,
+                consenting: None,
             }
             .encoded(),
             Command::Deliver(entry) => DeliverRef {
@@ -267,6 +268,7 @@ proptest! {
             changes,
             deletes: deletes.map(Seq),
             is_withheld: on_level,
+            reached: None,
             expires: match flags {
                 [true, true] => Some(Expires::At(TimestampMs(at))),
                 [true, false] => Some(Expires::AfterRead(7)),
@@ -365,6 +367,7 @@ proptest! {
             hides,
             private_read_seq: Seq(numbers[0] % 3),
             last_sent_at: hides.then_some(TimestampMs(at)),
+            reopened_after: hides.then_some(Seq(numbers[1])),
         })?;
     }
 
@@ -471,6 +474,7 @@ fn decoded_commands_share_the_batch_buffer() {
         can_message: Some(Who::Everyone),
         expiry: None,
         first_attempt: None,
+        consenting: None,
     };
     let batch = encode_batch(
         BatchContext::default(),

@@ -88,6 +88,7 @@ pub fn any_reply() -> impl Strategy<Value = Reply> {
         }),
         Just(CommandError::UserDeleted),
         Just(CommandError::NeedsLookup),
+        Just(CommandError::MentionsUnchecked),
         any::<i64>().prop_map(|until| CommandError::JoinRequestRejected {
             until: TimestampMs(until)
         }),

@@ -155,6 +155,7 @@ pub fn any_rules() -> impl Strategy<Value = GroupRules> {
             mention_all_permission: mention_all,
             list_members_permission: list_members,
             reply_permission: (days % 2 == 0).then_some(mention_all),
+            tenant_retention_days: entries % 3,
         },
     )
 }
@@ -362,6 +363,7 @@ fn any_row() -> impl Strategy<Value = ConversationRow> {
                 changed: InboxSeq(changed),
                 timeline_only_through: Seq(last_inbox_seq),
                 preferences: ConversationPreferences {
+                    is_root_mentioned: false,
                     pinned,
                     archived,
                     marked_unread,

@@ -307,6 +307,7 @@ impl Driver {
             },
             expiry,
             first_attempt,
+            consenting: None,
         });
         let first = self.chat.sent.get(&key).copied();
         if let Reply::Sent(MessageSent {

@@ -237,6 +237,7 @@ impl World {
             can_message: None,
             expiry: None,
             first_attempt: None,
+            consenting: None,
         });
         let Reply::Sent(sent) = reply else {
             panic!("the reply to a post is {reply:?}");

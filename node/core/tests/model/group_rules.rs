@@ -167,6 +167,10 @@ impl Model {
         self.role(user).is_some_and(|role| role != Role::Member)
     }
 
+    fn is_muted(&self, user: usize) -> bool {
+        self.now_ms < self.users[user].muted_until
+    }
+
     fn may_add(&self, actor: usize, user: usize) -> bool {
         let rules = self.rules();
         let members_may = rules.add_members_permission == GroupPermission::Everyone
@@ -211,7 +215,8 @@ impl Model {
     }
 
     fn add(&mut self, actor: usize, user: usize, only_invites: bool) {
-        let (may, is_new) = (self.may_add(actor, user), self.role(user).is_none());
+        let may = self.may_add(actor, user) && !self.is_muted(actor);
+        let is_new = self.role(user).is_none();
         let reply = self.apply(AddMembers {
             conversation: group(),
             actor: id(actor),
@@ -358,6 +363,7 @@ impl Model {
             can_message: None,
             expiry: None,
             first_attempt: None,
+            consenting: None,
         };
         if !mentions_all {
             self.check_piece(&message, error.as_ref());
@@ -397,7 +403,11 @@ impl Model {
             slow_mode_s: Some(slow),
             ..SettingsChange::default()
         };
+        let before = self.rules();
         self.change(owner, GroupChange::Settings(change));
+        if self.is_muted(owner) {
+            return assert_eq!(self.rules(), before);
+        }
         assert_eq!(self.rules().slow_mode_s, slow);
         for user in 0..USERS {
             let is_hidden = !crate::reader(&self.view, &group(), &id(user)).sees_members();

@@ -150,6 +150,7 @@ impl PublicDriver {
             can_message: Some(Who::Everyone),
             expiry: None,
             first_attempt: None,
+            consenting: None,
         });
         let error = match (self.removed.contains(&who), self.muted_until(&who)) {
             // Nodes check the permission to write in a broadcast before they propose the command.

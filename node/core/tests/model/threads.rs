@@ -191,6 +191,7 @@ impl World {
             can_message: Some(Who::Everyone),
             expiry: None,
             first_attempt: None,
+            consenting: None,
         })?;
         let Reply::Sent(sent) = reply else {
             panic!("the reply to a message is {reply:?}");
@@ -263,9 +264,9 @@ impl World {
                 });
                 assert_eq!(reply.is_some(), may_read);
                 let thread = &mut self.oracle.threads[index];
-                thread.members.remove(&who);
-                if may_read && who == thread.root.sender && !thread.has_replies() {
-                    thread.is_declined = true;
+                thread.remove(who);
+                if may_read && !thread.has_replies() {
+                    thread.declined.insert(who);
                 }
             }
             Action::Read(rest) => {
@@ -280,12 +281,8 @@ impl World {
                     seqs: Vec::from_iter((!is_through).then_some(root)),
                     through: if is_through { root } else { Seq(0) },
                 });
-                for thread in &mut self.oracle.threads {
-                    let is_meant =
-                        thread.root.seq == root || (is_through && thread.root.seq < root);
-                    if reply.is_some() && thread.parent == parent && is_meant {
-                        thread.hidden_by.insert(who);
-                    }
+                if reply.is_some() {
+                    self.oracle.hide((parent, root), who, is_through);
                 }
             }
             Action::DeleteRoot => {
@@ -501,6 +498,7 @@ impl World {
                 // No command is under way for days.
                 self.repeatable.clear();
                 self.elapsed_ms += ROW_KEPT_MS / 2;
+                self.expire_guests();
             }
         }
         self.oracle.remove_members_without_access();

@@ -35,6 +35,7 @@ impl Driver {
                     | Timer::ExpireInbox(..)
                     | Timer::PurgeReactions(..)
                     | Timer::CheckThreads(..)
+                    | Timer::CheckGuests(..)
                     | Timer::AddMentioned(_)
                     | Timer::ExpireRow(..)
                     | Timer::ExpireSteps(_)

@@ -52,6 +52,7 @@ pub fn hello(to: &str, sender: &str, id: &str) -> SendMessage {
         can_message: Some(Who::Everyone),
         expiry: None,
         first_attempt: None,
+        consenting: None,
     }
 }
 

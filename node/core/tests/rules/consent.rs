@@ -17,6 +17,7 @@ use carillon_core::users::credential::Credential;
 use carillon_core::{CommandError, MessageId, Reply, SlotRange, TimestampMs, UserId, read};
 
 use crate::rules::chat::{Chat, START, conversation, hello, rejected, user, users};
+use crate::rules::thread_ends::pass_days;
 
 const BOTH: &str = "direct:al,bo";
 const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1000;
@@ -463,6 +464,26 @@ fn invitation_that_ended_with_its_credential_can_be_repeated_at_once() {
         invitee: Some(user("bo")),
     });
     assert_eq!(inviter(&chat), None);
+    invite(&mut chat, users(&["bo"]));
+    assert_eq!(inviter(&chat), Some(user("al")));
+}
+
+#[test]
+fn invitation_ends_30_days_after_its_last_inviter() {
+    let mut chat = Chat::new();
+    chat.create("team", "al", &["cy"]);
+    invite(&mut chat, users(&["bo"]));
+    pass_days(&mut chat, 10);
+    invite_as(&mut chat, "team", "cy", users(&["bo"]));
+    pass_days(&mut chat, 29);
+    assert_eq!(
+        (inviter(&chat), reached(&mut chat, "team")),
+        (Some(user("al")), 1)
+    );
+    pass_days(&mut chat, 1);
+    assert_eq!((inviter(&chat), reached(&mut chat, "team")), (None, 2));
+
+    // She has not declined, so she can be invited again.
     invite(&mut chat, users(&["bo"]));
     assert_eq!(inviter(&chat), Some(user("al")));
 }

@@ -407,6 +407,7 @@ fn report_keeps_its_files_until_it_is_deleted_or_their_sender_is_erased() {
                     .into(),
             })),
             has_webhook: false,
+            originals: Vec::new(),
         });
         chat.set_file_message("team", "bo", seq, None);
         chat.apply(ChangeGroup {

@@ -23,14 +23,14 @@ use crate::rules::threads::{
     DAY_MS, badge, counts, may_read, members, mention, reply_count, settle,
 };
 
-const POSTS: &str = "posts:al";
+pub const POSTS: &str = "posts:al";
 /// The thread of the first post.
-const COMMENTS: &str = "thread:1,posts:al";
+pub const COMMENTS: &str = "thread:1,posts:al";
 const V1: ClusterVersion = ClusterVersion::V1;
 const MAX: ClusterVersion = ClusterVersion::MAX;
 
 /// A public post of `al`, whom `bo` and `cy` follow. Four users have push targets.
-fn posted(cluster_version: ClusterVersion) -> Chat {
+pub fn posted(cluster_version: ClusterVersion) -> Chat {
     let mut chat = Chat {
         cluster_version,
         push_delay_ms: Some(0),
@@ -67,7 +67,7 @@ fn register(chat: &mut Chat, id: &'static str) {
     });
 }
 
-fn change(chat: &mut Chat, change: FollowersChange) {
+pub fn change(chat: &mut Chat, change: FollowersChange) {
     let author = user("al");
     let reply = chat.apply(ChangeFollowers { author, change }).reply;
     assert!(matches!(reply, Reply::GroupChanged(_)), "{reply:?}");
@@ -81,11 +81,11 @@ fn rules(join_rule: JoinRule, reply_permission: Option<GroupPermission>) -> Foll
     }
 }
 
-fn allow_comments() -> FollowersChange {
+pub fn allow_comments() -> FollowersChange {
     rules(JoinRule::Public, Some(GroupPermission::Everyone))
 }
 
-fn block(chat: &mut Chat, blocker: &str, who: &str) {
+pub fn block(chat: &mut Chat, blocker: &str, who: &str) {
     chat.apply(UpdateContact {
         user: user(blocker),
         contact: user(who),
@@ -98,7 +98,7 @@ fn block(chat: &mut Chat, blocker: &str, who: &str) {
 }
 
 /// What a user's push targets would show of a conversation, and from whom.
-fn shown(chat: &Chat, of: &str, to: &str) -> Option<(NotificationKind, UserId)> {
+pub fn shown(chat: &Chat, of: &str, to: &str) -> Option<(NotificationKind, UserId)> {
     let subject = Subject::Conversation(conversation(of));
     let pending = read::pending_notification(&chat.view, &user(to), &subject, chat.now)?;
     let source = read::notification_source(&chat.view, &pending.source_query?, chat.now)?;
@@ -205,7 +205,7 @@ fn comment_gives_no_row_to_a_deleted_user_or_one_who_blocks_its_sender() {
     assert_eq!(rows(&chat), [None, None]);
     chat.sent(COMMENTS, "al", "answer");
     settle(&mut chat);
-    assert_eq!(rows(&chat), [Some((1, 0)), None]);
+    assert_eq!(rows(&chat), [None, None]);
 }
 
 #[test]
@@ -234,7 +234,7 @@ fn deleted_post_takes_back_its_mentions_and_begins_no_thread() {
     settle(&mut chat);
     assert_eq!(badge(&chat, "di"), 1);
     chat.delete(POSTS, "al", seq);
-    let expected = rejected(CommandError::MessageDeleted);
+    let expected = rejected(CommandError::NotAMember);
     assert_eq!(chat.send(&thread, "al", "late"), expected);
     settle(&mut chat);
     assert_eq!((shown(&chat, &thread, "di"), badge(&chat, "di")), (None, 0));

@@ -62,6 +62,7 @@ fn command(chat: &Chat, by: &str, id: &str, subject: ReportSubject) -> CreateRep
         profile: subject.user().map(|_| Box::new(profile)),
         subject: Box::new(subject),
         has_webhook: true,
+        originals: Vec::new(),
     }
 }
 

@@ -11,7 +11,7 @@ use crate::rules::threads::{
     DAY_MS, THREAD, badge, counts, join, may_read, members, mention, reply_count, settle, team,
 };
 
-fn pass_days(chat: &mut Chat, days: u32) {
+pub fn pass_days(chat: &mut Chat, days: u32) {
     settle(chat);
     for _ in 0..days {
         chat.now.0 += DAY_MS;

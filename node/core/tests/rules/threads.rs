@@ -278,15 +278,15 @@ fn reply_needs_an_ordinary_root_that_its_sender_can_see() {
     chat.sent("room", "al", "root");
     let before = chat.view.clone();
     for (thread, sender, error) in [
-        ("thread:1,team", "bo", CommandError::MessageNotFound),
-        ("thread:3,team", "bo", CommandError::MessageDeleted),
-        ("thread:4,team", "bo", CommandError::MessageNotFound),
-        ("thread:6,team", "bo", CommandError::MessageNotFound),
-        (THREAD, "late", CommandError::MessageNotFound),
-        (THREAD, "cy", CommandError::MessageNotFound),
+        ("thread:1,team", "bo", CommandError::NotAMember),
+        ("thread:3,team", "bo", CommandError::NotAMember),
+        ("thread:4,team", "bo", CommandError::NotAMember),
+        ("thread:6,team", "bo", CommandError::NotAMember),
+        (THREAD, "late", CommandError::NotAMember),
+        (THREAD, "cy", CommandError::NotAMember),
         (THREAD, "outsider", CommandError::NotAMember),
         ("thread:6,team", "outsider", CommandError::NotAMember),
-        ("thread:2,other", "bo", CommandError::ConversationNotFound),
+        ("thread:2,other", "bo", CommandError::NotAMember),
         ("thread:2,room", "al", CommandError::NoThreads),
     ] {
         let expected = rejected(error);
@@ -361,7 +361,8 @@ fn users_reply_without_joining_when_the_thread_is_full() {
     }
     let seq = Seq(mention(&mut chat, &thread, "bo", &["cy"]));
     let recipients = read::recipients(&chat.view, &conversation(&thread), seq);
-    assert_eq!(recipients.len(), THREAD_MEMBERS_MAX as usize);
+    assert_eq!(recipients.len(), THREAD_MEMBERS_MAX as usize + 1);
+    assert!(recipients.contains(&(user("cy"), false)), "as a guest");
     assert!(!recipients.contains(&(user("bo"), false)));
     let shown = summary(&chat, &thread).expect("replies");
     assert_eq!(shown.reply_count, THREAD_MEMBERS_MAX);

@@ -40,6 +40,7 @@ pub const RULES: GroupRules = GroupRules {
     mention_all_permission: GroupPermission::Everyone,
     list_members_permission: GroupPermission::Everyone,
     reply_permission: None,
+    tenant_retention_days: 0,
 };
 
 pub const NOTIFICATIONS: NotificationSetting = NotificationSetting {
@@ -90,6 +91,7 @@ fn add_group_settings(forms: &mut Forms) {
         mention_all_permission: GroupPermission::Admins,
         list_members_permission: GroupPermission::Everyone,
         reply_permission: None,
+        tenant_retention_days: 0,
     };
     forms.add(&rules);
     forms.add(&GroupRules {
@@ -250,6 +252,7 @@ fn add_states(forms: &mut Forms) {
         Timer::PurgeReactions(id("team"), Seq(300)),
         Timer::CheckThreads(id("team"), Seq(300), Some(id("ann"))),
         Timer::AddMentioned(id("thread:42,posts:ann")),
+        Timer::CheckGuests(id("thread:42,posts:ann"), Some(id("bob"))),
         Timer::ExpireRow(id("ann"), id("thread:42,team")),
     ]);
     forms.add_variants(&[
@@ -269,7 +272,11 @@ fn add_states(forms: &mut Forms) {
         ConversationKind::Thread,
     ]);
     forms.add_variants(&[Role::Member, Role::Owner, Role::Admin]);
-    forms.add_variants(&[GroupPermission::Everyone, GroupPermission::Admins]);
+    forms.add_variants(&[
+        GroupPermission::Everyone,
+        GroupPermission::Admins,
+        GroupPermission::Nobody,
+    ]);
     forms.add_variants(&[HistoryVisibility::FromJoin, HistoryVisibility::FromStart]);
     forms.add_variants(&[JoinRule::Invite, JoinRule::OnRequest, JoinRule::Public]);
     forms.add_variants(&[GroupSize::Small, GroupSize::Large]);

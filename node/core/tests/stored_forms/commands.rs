@@ -46,6 +46,7 @@ pub fn add(forms: &mut Forms) {
         crate::stored_forms::threads::commands(),
         crate::stored_forms::ledger::commands(),
         crate::stored_forms::erasures::commands(),
+        crate::stored_forms::tenants::commands(),
         crate::stored_forms::idempotency::commands(),
     ];
     forms.add_variants(&commands.concat());
@@ -84,6 +85,7 @@ fn message_commands() -> Vec<Command> {
                 starts_on_read: true,
             }),
             first_attempt: Some(TimestampMs(400)),
+            consenting: None,
         }),
         Command::from(ImportMessage {
             conversation: id("team"),
@@ -329,6 +331,7 @@ fn user_commands() -> Vec<Command> {
                     through: Seq(303),
                     hides_conversation: true,
                 }),
+                replaces_draft_at: None,
             },
         }),
         Command::from(MarkRead {

@@ -17,6 +17,7 @@ mod push;
 mod records;
 mod replies;
 mod reports;
+mod tenants;
 mod threads;
 
 use std::str::FromStr;
@@ -60,6 +61,7 @@ fn binary_forms_are_unchanged() {
     ledger::add(&mut forms);
     erasures::add(&mut forms);
     idempotency::add(&mut forms);
+    tenants::add(&mut forms);
     forms.compare();
 }
 

@@ -166,6 +166,7 @@ fn add_conversation_records(forms: &mut Forms) {
         hides: true,
         private_read_seq: Seq(301),
         last_sent_at: Some(TimestampMs(400)),
+        reopened_after: None,
     });
     forms.add(&OutboxRecord {
         delivered_through: Seq(300),
@@ -205,6 +206,7 @@ fn add_message_records(forms: &mut Forms) {
         changes: Some(Box::new(changes)),
         deletes: Some(Seq(301)),
         is_withheld: false,
+        reached: None,
         expires: Some(Expires::AfterRead(60)),
         reads: Some(Seq(302)),
         is_unlisted: false,
@@ -295,6 +297,7 @@ fn add_inbox_records(forms: &mut Forms) {
         forms.add(&entry);
     }
     let preferences = ConversationPreferences {
+        is_root_mentioned: false,
         pinned: false,
         archived: false,
         marked_unread: false,

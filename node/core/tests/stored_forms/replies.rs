@@ -185,6 +185,7 @@ fn errors() -> Vec<CommandError> {
         CommandError::RetryTooOld,
         CommandError::ReservedKind,
         CommandError::NeedsLookup,
+        CommandError::MentionsUnchecked,
         CommandError::InvitationsLimit { max },
         CommandError::NewContactsLimit {
             max,

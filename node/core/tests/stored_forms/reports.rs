@@ -5,16 +5,17 @@ use carillon_core::command::{
 };
 use carillon_core::ids::{MessageId, Seq, Slot, TimestampMs};
 use carillon_core::moderation::reports::{
-    ProfileCopy, ReportDecision, ReportId, ReportReason, ReportSubject, Reporter, Resolution,
-    Statement,
+    GroupCopy, OriginalCopy, ProfileCopy, ReportDecision, ReportId, ReportReason, ReportSubject,
+    Reporter, Resolution, Statement,
 };
 use carillon_core::records::{
-    EditRecord, MessageRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
+    EditRecord, MessageRecord, Reached, ReportRecord, ReportedMessageRecord, ReporterRecord,
+    StatementRecord,
 };
 use carillon_core::users::budget::Expense;
 
 use crate::stored_forms::fixture::Forms;
-use crate::stored_forms::{id, text};
+use crate::stored_forms::{id, name, text};
 
 pub const REPORT: ReportId = ReportId {
     number: MessageId(300),
@@ -71,6 +72,7 @@ pub fn commands() -> Vec<Command> {
             statement: Box::new(statement()),
             profile: Some(Box::new(profile())),
             has_webhook: false,
+            originals: Vec::new(),
         }),
         Command::from(ResolveReport {
             report: REPORT,
@@ -112,6 +114,7 @@ pub fn add(forms: &mut Forms) {
         senders: vec![id("bob")],
         profile: Some(profile()),
         resolution: Some(resolution()),
+        group: None,
     });
     let message = MessageRecord {
         message_id: MessageId(300),
@@ -123,6 +126,7 @@ pub fn add(forms: &mut Forms) {
         changes: None,
         deletes: None,
         is_withheld: false,
+        reached: None,
         expires: None,
         reads: None,
         is_unlisted: false,
@@ -154,5 +158,20 @@ pub fn add(forms: &mut Forms) {
             id: 7,
             size_bytes: 300,
         },
+        Expense::NotesReport(300),
     ]);
+    forms.add(&Reached {
+        users: vec![id("bob")],
+        has_all: true,
+    });
+    forms.add(&GroupCopy {
+        name: name("Team"),
+        profile: Default::default(),
+        authors: vec![id("bob")],
+    });
+    forms.add(&OriginalCopy {
+        sender: id("bob"),
+        at: TimestampMs(400),
+        content: "hi".into(),
+    });
 }

@@ -1,12 +1,12 @@
 //! The command, the records and the fields of cluster version 2.
 
-use carillon_core::command::{BeginThread, Command};
+use carillon_core::command::{BeginThread, Command, CountMentions};
 use carillon_core::feeds::FollowersChange;
 use carillon_core::groups::settings::{GroupPermission, GroupRules, SettingsChange};
 use carillon_core::ids::{Seq, TimestampMs};
 use carillon_core::records::{
-    ConversationHead, ConversationRow, JoinedThread, MessageAnnotations, ThreadRecord,
-    ThreadSummary,
+    ConversationHead, ConversationRow, GuestRecord, JoinedThread, MessageAnnotations,
+    RecentMentions, ThreadRecord, ThreadSummary,
 };
 
 use crate::stored_forms::changes::RULES;
@@ -14,10 +14,17 @@ use crate::stored_forms::fixture::Forms;
 use crate::stored_forms::id;
 
 pub fn commands() -> Vec<Command> {
-    vec![Command::from(BeginThread {
-        conversation: id("thread:42,team"),
-        root_sender: id("ann"),
-    })]
+    vec![
+        Command::from(BeginThread {
+            conversation: id("thread:42,team"),
+            root_sender: id("ann"),
+        }),
+        Command::from(CountMentions {
+            user: id("ann"),
+            mentioned: vec![id("bob")],
+            new_contacts_per_day: 300,
+        }),
+    ]
 }
 
 pub fn add(forms: &mut Forms) {
@@ -58,6 +65,13 @@ pub fn add(forms: &mut Forms) {
     forms.add(&ThreadRecord {
         root_sender: None,
         has_replies: true,
+    });
+    forms.add(&GuestRecord {
+        ends_at: TimestampMs(400),
+    });
+    forms.add(&RecentMentions {
+        since: TimestampMs(400),
+        counts: [(300, 7)].into(),
     });
     forms.add(&JoinedThread {
         parent_joined_seq: Seq(300),

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
 use carillon_core::UserId;
+use carillon_core::tenants::TenantId;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
@@ -34,6 +35,8 @@ struct Running {
     number: u64,
     /// See [`Caller::token_issued_at_ms`].
     token_issued_at_ms: Option<i64>,
+    /// The caller is the application backend, which the suspension of a tenant does not stop.
+    is_backend: bool,
     /// Tells the activity why it must end. `None` once that is done.
     end: Option<oneshot::Sender<Failure>>,
     /// The channels that close when the activity has ended.
@@ -60,6 +63,7 @@ impl ActiveUsers {
         state.users.entry(user.clone()).or_default().push(Running {
             number,
             token_issued_at_ms: caller.token_issued_at_ms(),
+            is_backend: matches!(caller, Caller::Backend(_)),
             end: Some(sender),
             waiters: Vec::new(),
         });
@@ -74,6 +78,20 @@ impl ActiveUsers {
     /// Tells all activities of a user to end. The returned channel closes when they have ended.
     pub fn end(&self, user: &UserId, why: &Failure) -> mpsc::Receiver<Infallible> {
         self.end_if(user, why, |_| true)
+    }
+
+    /// Tells the activities of all users of a tenant to end, except those of the application backend.
+    pub fn end_tenant(&self, tenant: &TenantId, why: &Failure) {
+        let mut state = self.state.lock();
+        let users = state.users.iter_mut();
+        let users = users.filter(|(user, _)| user.as_str().starts_with(tenant.prefix()));
+        let all = users
+            .flat_map(|(_, all)| all)
+            .filter(|running| !running.is_backend);
+        for end in all.filter_map(|running| running.end.take()) {
+            // The activity may have just ended.
+            let _ = end.send(why.clone());
+        }
     }
 
     /// Like [`Self::end`], but only for the activities that `must_end` selects by the issue time of

@@ -6,11 +6,12 @@
 //! known state applies; unknown users are allowed.
 //!
 //! Owner of the state: [`cache`] has the accounts, and [`active_users`] the streams and calls that
-//! a ban ends.
+//! a ban ends. [`tenants`] has the budgets and the suspension of tenants.
 
 pub(crate) mod active_users;
 pub(crate) mod cache;
 mod changes;
+pub(crate) mod tenants;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -34,6 +35,8 @@ use tokio::time::Instant;
 
 pub use crate::accounts::cache::ACCOUNT_CACHE_TTL;
 use crate::accounts::cache::{AccountCache, tags_of};
+use crate::accounts::tenants::Tenants;
+use crate::admission::limits::Limits;
 use crate::shards::Shards;
 
 /// How long a call waits for the user's shard. It leaves the rest of the call's deadline for
@@ -47,11 +50,38 @@ pub struct Accounts {
     pub(crate) calls: Arc<PeerCalls>,
     pub(crate) shards: Shards,
     pub(crate) cache: Arc<AccountCache>,
+    pub(crate) tenants: Arc<Tenants>,
 }
 
 impl Accounts {
-    /// Rejects a revoked token, and a banned or deleted user. The application backend may still act
-    /// for the user.
+    pub(crate) fn new(
+        node: NodeId,
+        limits: Arc<Limits>,
+        cluster: Arc<Cluster>,
+        calls: Arc<PeerCalls>,
+        shards: Shards,
+    ) -> Self {
+        let cache = Arc::<AccountCache>::default();
+        let tenants = Arc::new(Tenants {
+            node,
+            limits,
+            cluster: cluster.clone(),
+            shards: shards.clone(),
+            active_users: cache.active_users.clone(),
+            active: Default::default(),
+        });
+        Self {
+            node,
+            cluster,
+            calls,
+            shards,
+            cache,
+            tenants,
+        }
+    }
+
+    /// Rejects a revoked token, a banned or deleted user, and a suspended tenant. The application
+    /// backend may still act for the user.
     pub(crate) async fn check_account(
         &self,
         caller: &Caller,
@@ -61,6 +91,8 @@ impl Accounts {
         if matches!(caller, Caller::Backend(_)) {
             return Ok(());
         }
+        let of_tenant = deadline.min(Instant::now() + QUERY_TIMEOUT);
+        self.tenants.check_active(user, of_tenant).await?;
         let now = Instant::now();
         // `true`: the cached account has not expired.
         if let Some((restriction, true)) = self.cache.get(user, now) {

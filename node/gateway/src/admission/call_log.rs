@@ -99,7 +99,7 @@ impl CallLog {
     ) -> LoggedCall {
         let source = match caller {
             None => Source::Anonymous,
-            Some(Caller::User(_)) => Source::User,
+            Some(Caller::User(_) | Caller::Tenant(..)) => Source::User,
             Some(_) => Source::Trusted,
         };
         let header = request.headers().get("traceparent");

@@ -6,6 +6,7 @@ use std::time::Duration;
 use carillon_config::consent::ConsentRules;
 use carillon_config::rate_limits::RateLimits;
 use carillon_config::reports::ReportRules;
+use carillon_core::records::TenantBudgets;
 use carillon_core::tenants::Tenancy;
 use carillon_core::users::ProfileField;
 use carillon_core::users::devices::ConcurrentDevices;
@@ -35,6 +36,8 @@ pub struct Limits {
     pub consent: ConsentRules,
     /// The tenants. The node stops before it serves a cluster that was created with others.
     pub tenancy: Tenancy,
+    /// The budgets of the tenants that have none of their own.
+    pub tenant_budgets: TenantBudgets,
     /// How often users may report, and whether the application backend is told.
     pub reports: ReportRules,
     /// The fields of their profile that no user can change.
@@ -63,6 +66,7 @@ impl Default for Limits {
             message_change_window: Duration::from_secs(24 * 60 * 60),
             consent: ConsentRules::default(),
             tenancy: Tenancy::default(),
+            tenant_budgets: TenantBudgets::default(),
             reports: ReportRules::default(),
             locked_profile_fields: Vec::new(),
             token_clock_skew: Duration::ZERO,

@@ -36,6 +36,8 @@ impl Admission {
     /// The pacer for a stream of this caller; `None` if the caller has no limit.
     pub(crate) fn pacer(&self, caller: &Caller) -> Option<Pacer> {
         let user = match caller {
+            // The user of a stream is not known yet, so the keys of a tenant share the pace of one user.
+            Caller::Tenant(_, prefix) => prefix.as_bytes(),
             Caller::User(token) => token.user_id.as_bytes(),
             Caller::Console(session) => session.user_id.as_bytes(),
             _ => return None,

@@ -102,7 +102,7 @@ impl Bucket {
     }
 
     /// The time until a token is available.
-    fn time_until_token(&self, rate: Rate) -> Duration {
+    pub fn time_until_token(&self, rate: Rate) -> Duration {
         let missing = 1_u64.saturating_add_signed(-self.tokens);
         Duration::from_millis((missing * 1_000).div_ceil(rate.per_second.into()))
     }

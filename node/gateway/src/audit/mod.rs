@@ -98,7 +98,7 @@ impl Origin {
             Some(Caller::Anyone) => "anyone".to_owned(),
             Some(Caller::Local) => "local".to_owned(),
             Some(Caller::User(token)) => format!("user/{}", token.user_id),
-            Some(Caller::Backend(key)) => format!("api-key/{}", key.name),
+            Some(Caller::Backend(key) | Caller::Tenant(key, _)) => format!("api-key/{}", key.name),
             Some(Caller::Console(session)) => logins::actor(session),
             Some(Caller::Operator(identity)) => format!("{}/{}", identity.role, identity.name),
         };

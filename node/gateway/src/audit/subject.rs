@@ -180,7 +180,7 @@ impl Subject {
             ("urls", Value::String(url)) if MediaId::parse(url).is_some() => {
                 self.add_argument(format_args!("{name}={}", MediaId::redact(url)));
             }
-            (_, Value::String(text)) if is_admin || is_id(name) => {
+            (_, Value::String(text)) if is_admin || is_id(name) || name == "tenant" => {
                 self.add_argument(format_args!("{name}={text}"));
             }
             (_, Value::EnumNumber(number)) => {

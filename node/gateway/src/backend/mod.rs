@@ -21,6 +21,7 @@ mod push;
 mod reports;
 mod revocation;
 mod search_names;
+mod tenants;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

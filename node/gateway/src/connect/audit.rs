@@ -24,7 +24,10 @@ pub(super) async fn begin(
     user: &UserId,
     deadline: Instant,
 ) -> Result<Option<RecordedCall>, Failure> {
-    if !matches!(caller, Caller::Backend(_) | Caller::Console(_)) {
+    if !matches!(
+        caller,
+        Caller::Backend(_) | Caller::Tenant(..) | Caller::Console(_)
+    ) {
         return Ok(None);
     }
     // The id of the hello is a slice of the receive buffer, which a record must not hold.

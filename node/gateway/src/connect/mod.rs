@@ -47,6 +47,7 @@ use tonic::{Code, Status};
 
 use crate::accounts::Accounts;
 use crate::accounts::active_users::Activity;
+use crate::accounts::tenants::TenantPermit;
 use crate::admission::Admission;
 use crate::admission::bound_keys::check_agent;
 use crate::admission::budget::{Class, Holder};
@@ -125,6 +126,17 @@ pub(super) fn connect(
         return failure.into_status().into_http();
     }
 
+    // A token and a tenant key name their tenant, so even a stream without a hello counts for it.
+    let id = match &caller {
+        Caller::User(token) => token.user_id.as_str(),
+        Caller::Tenant(_, prefix) => prefix,
+        _ => "",
+    };
+    let tenant_permit = match streams.accounts.tenants.open_stream(&caller, id) {
+        Ok(permit) => permit,
+        Err(failure) => return failure.into_status().into_http(),
+    };
+
     let frames = FrameDecoder::new(body, streams.admission.pacer(&caller));
     let origin = Origin::of(Some(&caller), &parts.headers, &parts.extensions);
     let (number, session) = match streams.sessions.open_session(caller) {
@@ -150,6 +162,7 @@ pub(super) fn connect(
         streams: streams.clone(),
         session: session.clone(),
         number,
+        tenant_permit,
         frames,
         origin: Some(Box::new(origin)),
         timer: Box::pin(tokio::time::sleep_until(now + streams.limits.hello_timeout)),
@@ -189,6 +202,8 @@ struct Reader {
     session: Arc<Session>,
     /// The number of the stream on this node.
     number: u64,
+    /// Counts the stream for its tenant, once that is known.
+    tenant_permit: Option<TenantPermit>,
     frames: FrameDecoder,
     /// For the audit log, until the stream is welcomed.
     origin: Option<Box<Origin>>,
@@ -404,7 +419,7 @@ impl Reader {
     }
 
     /// Checks the hello. Without a token, only the hello tells for which user the stream counts.
-    fn identify(&self, hello: Hello) -> Result<Identity, Failure> {
+    fn identify(&mut self, hello: Hello) -> Result<Identity, Failure> {
         let generation = self.streams.history_generation();
         let user = hello.user_id.clone();
         let identity = Identity::check(hello, self.session.caller(), generation);
@@ -421,6 +436,11 @@ impl Reader {
 
         tenants::tenant_of(self.streams.limits.tenancy, identity.user.as_str())?;
         self.streams.redirects.admit(&identity.scheduled_client())?;
+        if self.tenant_permit.is_none() {
+            let tenants = &self.streams.accounts.tenants;
+            self.tenant_permit =
+                tenants.open_stream(self.session.caller(), identity.user.as_str())?;
+        }
         if !matches!(self.session.caller(), Caller::User(_)) {
             let user = Holder::User(identity.user.as_bytes().into());
             let permit = self

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use carillon_api::error::Failure;
 use carillon_api::limits::SENDS_IN_FLIGHT_MAX;
 use carillon_core::command::TypedCommand as _;
+use carillon_core::timeline::delivery::Mentions;
 use carillon_core::{ConversationId, Reply};
 use carillon_proto::v1::recent_error::Kind;
 use carillon_proto::v1::server_frame::Frame;
@@ -18,6 +19,7 @@ use carillon_routing::router::SendPriority;
 use crate::admission::bound_keys::check_agent;
 use crate::admission::rate_limiter::RateLimiter;
 use crate::connect::{Identity, Reader};
+use crate::intake::content;
 use crate::intake::direct_sends::{DirectSends, PendingSend};
 use crate::intake::{Actor, Checked, Draft, NewMessage};
 use crate::rejections::RequestIds;
@@ -64,7 +66,7 @@ impl Reader {
                 .await?;
 
             let checked = streams.intake.check(draft)?;
-            let paid = streams.intake.pay_storage(actor, size_bytes, self.heard_at);
+            let paid = streams.intake.pay_message(actor, size_bytes, self.heard_at);
             paid.await.map(|()| checked)
         };
         let checked = checked.await;
@@ -93,7 +95,13 @@ impl Reader {
         if let Some(flagged) = accepted.flagged() {
             sink = flagged.wrap_sink(sink);
         }
+        // `can_message` is already set for callers who need no consent.
+        let (conversation, needs_consent) = (message.conversation, message.can_message.is_none());
         let send = PendingSend {
+            has_mentions: needs_consent
+                && !conversation.is_direct()
+                && !content::is_plain(message.content)
+                && !Mentions::named(message.content).is_empty(),
             slot: message.conversation.slot(),
             command: message.encoded(),
             deadline: self.heard_at + streams.limits.op_timeout,
@@ -104,19 +112,18 @@ impl Reader {
             },
         };
 
-        // The shard rejects the first message of a direct conversation or a thread until this node
-        // has looked up the recipient's consent or the thread's root. `DirectSends` then makes the
-        // second attempt, and keeps the later sends behind it. `can_message` is already set for
-        // callers who need no consent.
+        // The shard may reject a first message, or one with mentions, until this node has looked up
+        // a consent or a thread's root. `DirectSends` then makes the second attempt, and keeps the
+        // later sends behind it.
         let router = &streams.shards.router;
-        let needs_consent = message.conversation.is_direct() && message.can_message.is_none();
-        if !needs_consent && !message.conversation.is_thread() {
+        let may_be_first = (needs_consent && conversation.is_direct()) || conversation.is_thread();
+        if !may_be_first && !send.has_mentions && self.direct_sends.is_none() {
             return send.submit(router);
         }
         let direct_sends = self.direct_sends.get_or_insert_with(|| {
             DirectSends::new(router.clone(), streams.intake.first_message_rules(caller))
         });
-        direct_sends.submit(message.conversation, send);
+        direct_sends.submit(conversation, may_be_first, send);
     }
 
     /// Charges a message to the rate limits of the user and the device, and parses it.
@@ -134,6 +141,8 @@ impl Reader {
         self.streams
             .admission
             .check_not_reserved(actor.caller, "SendMessage")?;
+        let tenants = &self.streams.accounts.tenants;
+        tenants.acquire_send(actor.caller, actor.user)?;
         Draft::from_frame(actor, send)
     }
 

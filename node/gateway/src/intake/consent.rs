@@ -5,8 +5,7 @@
 //! budget limits how many strangers a user can approach in a day.
 //!
 //! Each check runs only if its rule applies to the caller. A *reserved* kind of conversation is one
-//! that the configuration lets only the application backend begin. Posts are the conversation
-//! `posts:<author>`, and a comment is a reply in the thread of a post.
+//! that the configuration lets only the application backend begin.
 //!
 //! Owner of no state.
 
@@ -17,7 +16,6 @@ use carillon_core::command::{CountInvitations, ReserveMembership, SpendBudget};
 use carillon_core::contacts::consent::{Admission, Consent};
 use carillon_core::records::ConversationKind;
 use carillon_core::users::budget::Expense;
-use carillon_core::version::ClusterVersion;
 use carillon_core::{ConversationId, UserId};
 use carillon_ports::security::credential_of;
 use carillon_routing::first_message::FirstMessageRules;
@@ -25,7 +23,7 @@ use carillon_routing::query;
 use futures_util::future::try_join_all;
 use tokio::time::Instant;
 
-use crate::intake::{Actor, Draft, Intake, Purpose, content};
+use crate::intake::{Actor, Intake};
 
 /// Maximum number of reservations that one call has in flight.
 const RESERVATIONS_CONCURRENT_MAX: usize = 128;
@@ -85,29 +83,6 @@ impl Intake {
             per_day: new_contacts_per_day.into(),
         };
         self.shards.execute(&command, deadline).await
-    }
-
-    /// The users who count against the budget because a new post or comment mentions them. Unlike a
-    /// mention in a group, it reaches users who have joined nothing.
-    pub(super) fn mentioned_in_posts<P: Purpose>(&self, draft: &Draft<'_, P>) -> Vec<UserId> {
-        let rules = &self.admission.limits.consent;
-
-        // In order: the message is new, not an edit or an import; it has more than a text, so it
-        // may have mentions; it is a post or a comment; its caller has a budget; and the cluster
-        // has finalized version 2.
-        if P::HAS_CONVERSATION_LIMIT
-            && !content::is_plain(&draft.content)
-            && let Some(author) = draft.conversation.parent_or_self().author()
-            && rules.budget(draft.actor.caller).is_some()
-            && self.shards.router.require(ClusterVersion::V2).is_ok()
-        {
-            let ids = content::unless_plain(&draft.content).mentioned_user_ids;
-
-            // Invalid ids name no user, and cost nothing.
-            let users = ids.into_iter().flat_map(UserId::parse);
-            return users.filter(|user| *user != author).collect();
-        }
-        Vec::new()
     }
 
     /// Checks that a user who creates or joins a group may have one more. The count leaves out this

@@ -1,11 +1,11 @@
-//! The sends of one stream to direct conversations and threads.
+//! The sends of one stream that may need a lookup: to direct conversations and threads, or with mentions.
 //!
 //! The shard rejects a first message until the node has checked it
 //! ([`carillon_routing::first_message`]). Later sends must not overtake it meanwhile. So a stream
 //! has one send in flight to a conversation until it knows that the conversation has a message.
-//! That send is submitted at once, like all others.
+//! That send is submitted at once, like all others. Later sends also wait for one that mentions users.
 //!
-//! The rejection is `NeedsLookup`: the shard needs the recipient's consent or the thread's root,
+//! The shard needs the consent of the recipient or of the mentioned users, or the thread's root,
 //! which the node must read elsewhere. The one send in flight is the *leading* send. Its sink,
 //! which gets the shard's reply, makes the second attempt and then releases the waiting sends.
 //!
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use carillon_core::command::SendMessageRef;
 use carillon_core::{Command, CommandError, ConversationId, Reply, Slot};
-use carillon_routing::first_message::FirstMessageRules;
+use carillon_routing::first_message::{FirstMessageRules, needs_lookup};
 use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
 use carillon_routing::router::Router;
 use hashbrown::hash_map::Entry;
@@ -40,6 +40,8 @@ pub(crate) struct PendingSend {
     pub deadline: Instant,
     pub sink: Arc<dyn CommandSink>,
     pub context: RequestContext,
+    /// It mentions users whose consent its shard may need.
+    pub has_mentions: bool,
 }
 
 impl PendingSend {
@@ -62,11 +64,11 @@ type Fingerprint = u64;
 struct State {
     /// Conversations that have a message.
     begun: HashSet<Fingerprint>,
-    /// Other conversations with a send in flight, and the sends that wait for it.
+    /// The conversations with a leading send in flight, and the sends that wait for it.
     waiting: HashMap<Fingerprint, VecDeque<PendingSend>>,
 }
 
-/// Submits the sends of one stream to direct conversations and threads.
+/// Keeps the sends of one stream in order during lookups.
 pub(crate) struct DirectSends {
     router: Arc<Router>,
     rules: FirstMessageRules,
@@ -85,11 +87,18 @@ impl DirectSends {
         })
     }
 
-    /// Submits a send, or lets it wait for an earlier one that may be a first message.
-    pub fn submit(self: &Arc<Self>, conversation: &ConversationId, send: PendingSend) {
+    /// Submits a send, or lets it wait for an earlier one that may need a lookup. `may_be_first` says
+    /// that the first message of its conversation needs one.
+    pub fn submit(
+        self: &Arc<Self>,
+        conversation: &ConversationId,
+        may_be_first: bool,
+        send: PendingSend,
+    ) {
         let conversation = xxh3_64(conversation.as_bytes());
         let mut state = self.state.lock();
-        if state.begun.contains(&conversation) {
+        let may_lead = send.has_mentions || (may_be_first && !state.begun.contains(&conversation));
+        if !may_lead && !state.waiting.contains_key(&conversation) {
             drop(state);
             return send.submit(&self.router);
         }
@@ -133,7 +142,7 @@ impl DirectSends {
     }
 }
 
-/// The sink of a send that may be a first message.
+/// The sink of a send that may need a lookup.
 #[derive(Clone)]
 struct LeadingSend {
     sends: Arc<DirectSends>,
@@ -144,8 +153,8 @@ struct LeadingSend {
 }
 
 impl LeadingSend {
-    /// Checks the first message, and sends it again.
-    async fn send_first(&self) -> Result<Reply, OperationError> {
+    /// Reads what the shard lacks, and sends the message again.
+    async fn send_again(&self, rejection: CommandError) -> Result<Reply, OperationError> {
         let Ok(Command::SendMessage(message)) = Command::decode(&self.command) else {
             return Err(OperationError::Internal("cannot decode a send".to_owned()));
         };
@@ -157,10 +166,11 @@ impl LeadingSend {
             can_message: message.can_message,
             expiry: message.expiry,
             first_attempt: message.first_attempt,
+            consenting: None,
         };
         let DirectSends { router, rules, .. } = &*self.sends;
         let sent = router
-            .send_first_message(message, *rules, self.deadline)
+            .send_after_lookup(message, rejection, *rules, self.deadline)
             .await?;
         Ok(sent.map_or_else(Reply::Rejected, Reply::Sent))
     }
@@ -181,9 +191,9 @@ impl LeadingSend {
                 match &error {
                     // The client repeats the failed send, so later ones must not be stored first.
                     Some(error) => send.sink.complete(send.context, Err(error.clone())),
-                    // The conversation has a message, so all waiting sends go, in their order.
-                    None if has_begun => send.submit(&sends.router),
-                    // The shard has rejected the send, so the next one may be the first message.
+                    // The conversation has a message, so the waiting sends go, in their order.
+                    None if has_begun && !send.has_mentions => send.submit(&sends.router),
+                    // This send has mentions, or may be the first message after a rejected one.
                     None => return sends.submit_leading(conversation, send),
                 }
                 match sends.next(conversation, has_begun) {
@@ -197,12 +207,13 @@ impl LeadingSend {
 
 impl CommandSink for LeadingSend {
     fn complete(&self, context: RequestContext, result: Result<Reply, OperationError>) {
-        if !matches!(result, Ok(Reply::Rejected(CommandError::NeedsLookup))) {
-            return self.finish(context, result);
-        }
+        let rejection = match result {
+            Ok(Reply::Rejected(rejection)) if needs_lookup(&rejection) => rejection,
+            result => return self.finish(context, result),
+        };
         let send = self.clone();
         self.sends.runtime.spawn(async move {
-            let result = send.send_first().await;
+            let result = send.send_again(rejection).await;
             send.finish(context, result);
         });
     }

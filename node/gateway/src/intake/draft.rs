@@ -155,6 +155,7 @@ impl Accepted<'_, NewMessage> {
             can_message: (!needs_consent).then_some(Who::Everyone),
             expiry: draft.purpose.expiry,
             first_attempt: draft.purpose.first_attempt,
+            consenting: None,
         }
     }
 }

@@ -15,6 +15,7 @@ use carillon_auth::caller::Caller;
 use carillon_core::command::{CreateReport, SpendBudget};
 use carillon_core::moderation::reports::{ReportComment, ReportReason, ReportSubject, Statement};
 use carillon_core::users::budget::Expense;
+use carillon_core::version::ClusterVersion;
 use carillon_core::{ConversationId, Reply, Seq, UserId};
 use carillon_proto::v1;
 use carillon_proto::v1::filter::Pattern;
@@ -214,17 +215,7 @@ impl Intake {
             None => ReportSubject::User(user.clone()),
         });
 
-        let spend = SpendBudget {
-            user: user.clone(),
-            // The budget counts each id once, so a random id makes every report count. Otherwise a
-            // user could cause a new report with each change of the profile.
-            expense: Expense::FilterReport(rand::random()),
-            per_day: REPORTS_PER_DAY.into(),
-        };
-        // Beyond the daily budget this fails, and the report counts as dropped.
-        self.shards.execute(&spend, deadline).await?;
-
-        let command = CreateReport {
+        let mut command = CreateReport {
             subject,
             // No user has made this report.
             reporter: None,
@@ -233,11 +224,43 @@ impl Intake {
                 comment,
                 unverified_texts: Vec::new(),
             }),
-            // `create_report` of the shards reads the profile, and adds it.
             profile: None,
+            originals: Vec::new(),
             has_webhook: limits.reports.has_webhook,
         };
-        Ok(self.shards.create_report(command, deadline).await??)
+
+        // The budget counts each id once, so a random id makes every report count. Otherwise a
+        // user could cause a new report with each change of the profile.
+        let is_in_notes = source
+            .conversation
+            .as_ref()
+            .is_some_and(|id| id.parent_or_self().is_notes())
+            && self.shards.router.require(ClusterVersion::V2).is_ok();
+        let spend = SpendBudget {
+            user: user.clone(),
+            expense: if is_in_notes {
+                Expense::NotesReport(rand::random())
+            } else {
+                Expense::FilterReport(rand::random())
+            },
+            per_day: REPORTS_PER_DAY.into(),
+        };
+        let Err(used_up) = self.shards.router.command(&spend, deadline).await? else {
+            return Ok(self.copy_and_report(command, deadline).await??);
+        };
+
+        // Harmless texts may have used up the budget, so the moderators must learn that more follows.
+        // This statement is always the same, and has no profile. So it joins its open report.
+        if !is_in_notes {
+            *command.subject = ReportSubject::User(user.clone());
+            command.statement.comment = ReportComment::cut(&format!(
+                "Filters have matched over {REPORTS_PER_DAY} texts of this user in a day. The further \
+                 ones have no report, so read the user's recent messages."
+            ));
+            self.shards.execute(&command, deadline).await?;
+        }
+        // The report of the text itself counts as dropped.
+        Err(used_up.into())
     }
 
     /// Asks the user's shard, because the cache of this node may be behind.

@@ -12,6 +12,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::MEDIA_MAX;
 use carillon_core::UserId;
@@ -19,7 +20,11 @@ use carillon_core::files::{
     CONTENT_FILES_MAX, FileName, Holder, MediaId, NamedFile, may_name_files, named_files,
 };
 use carillon_core::groups::settings::AvatarUrl;
-use carillon_media::{Media, ReferencedFile};
+use carillon_media::{Media, ReferencedFile, saved_name};
+use carillon_proto::v1;
+use carillon_proto::v1::attachment::Kind;
+use prost::Message as _;
+use tokio::time::Instant;
 
 use crate::intake::file_access::Uploaders;
 use crate::intake::{Actor, Intake, content};
@@ -28,6 +33,15 @@ const _: () = assert!(
     MEDIA_MAX <= CONTENT_FILES_MAX,
     "a message must hold all its files"
 );
+
+/// Whether a content may still change.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// The review webhook may reject or replace the names of its files, so they are not stored.
+    BeforeReview,
+    /// It has passed all other steps.
+    Final,
+}
 
 /// Parses the addresses of files in a request.
 pub(crate) fn parse_urls(urls: &[String]) -> Result<Vec<MediaId>, Failure> {
@@ -49,6 +63,59 @@ fn limited_files(encoded: &[u8]) -> Result<BTreeMap<MediaId, NamedFile>, Failure
         return Err(Failure::argument_limit("media_max", max, actual));
     }
     Ok(named)
+}
+
+/// Replaces the marks of text direction in the names of a checked content's files, wherever they are
+/// stored. With such a mark, `fdp.exe` shows as `exe.pdf`.
+pub(super) fn clean_names(encoded: &mut Bytes) {
+    // The UTF-8 of each mark begins with one of these.
+    let is_mark = |pair: &[u8]| matches!(pair, [0xe2, 0x80 | 0x81] | [0xd8, 0x9c]);
+    if content::is_plain(encoded) || !encoded.windows(2).any(is_mark) {
+        return;
+    }
+    let mut content = content::unless_plain(encoded);
+    if rename_files(&mut content, &|media| Some(saved_name(&media.name))) {
+        *encoded = content.encode_to_vec().into();
+    }
+}
+
+/// Gives each file of a content, and of the messages that it forwards, the name under which it is saved.
+/// Returns whether that has changed one. A file without a name on either side misleads no user.
+fn rename_files(
+    content: &mut v1::Content,
+    saved_as: &dyn Fn(&v1::Media) -> Option<String>,
+) -> bool {
+    let mut has_changed = false;
+    for attachment in &mut content.attachments {
+        let media = match &mut attachment.kind {
+            Some(Kind::Image(image)) => image.media.as_mut(),
+            Some(Kind::File(file)) => file.media.as_mut(),
+            Some(Kind::Audio(audio)) => audio.media.as_mut(),
+            Some(Kind::Video(video)) => video.media.as_mut(),
+            Some(Kind::Link(link)) => link.image.as_mut().and_then(|image| image.media.as_mut()),
+            Some(Kind::Forwarded(forwarded)) => {
+                for inner in forwarded
+                    .messages
+                    .iter_mut()
+                    .filter_map(|one| one.content.as_mut())
+                {
+                    has_changed |= rename_files(inner, saved_as);
+                }
+                None
+            }
+            _ => None,
+        };
+        if let Some(media) = media
+            && let Some(name) = saved_as(media)
+            && !name.is_empty()
+            && !media.name.is_empty()
+            && media.name != name
+        {
+            media.name = name;
+            has_changed = true;
+        }
+    }
+    has_changed
 }
 
 impl Intake {
@@ -93,11 +160,14 @@ impl Intake {
     ///
     /// `by` is the user who attaches the files. Only its uploader may revive a file whose
     /// references have all ended.
+    ///
+    /// A file keeps the name of its first use, under which it is saved. So a final content gets that
+    /// name, too: otherwise `invoice.exe` could show as `invoice.pdf`.
     pub(super) async fn store_media(
         &self,
-        holder: &Holder,
-        by: &UserId,
-        encoded: &[u8],
+        (holder, by): (&Holder, &UserId),
+        encoded: &mut Bytes,
+        stage: Stage,
     ) -> Result<(), Failure> {
         let Some(media) = self.media.as_ref().filter(|_| self.names_media(encoded)) else {
             return Ok(());
@@ -106,12 +176,34 @@ impl Intake {
         for (id, file) in limited_files(encoded)? {
             let size_bytes = file.size_bytes;
             sizes.push(ReferencedFile { id, size_bytes });
-            names.push((id, file.name));
+            names.push(match stage {
+                Stage::BeforeReview => (id, FileName::default()),
+                Stage::Final => (id, file.name),
+            });
         }
         // The reference comes first. A file is deleted when its references end, so one that was
         // kept without a reference would stay.
         self.files.refer(holder, by, names).await?;
-        Ok(media.retain(sizes).await?)
+        let files = Vec::from_iter(sizes.iter().map(|file| file.id));
+        media.retain(sizes).await?;
+        if stage == Stage::BeforeReview {
+            return Ok(());
+        }
+
+        let deadline = Instant::now() + self.admission.limits.op_timeout;
+        let records = self.files.records(&files, deadline).await?;
+        let names = files
+            .into_iter()
+            .zip(records)
+            .filter_map(|(id, record)| Some((id, saved_name(record?.readable()?.name.as_str()))));
+        let names = BTreeMap::from_iter(names);
+        let saved_as = |media: &v1::Media| names.get(&MediaId::parse(&media.url)?).cloned();
+        let mut content = content::unless_plain(encoded);
+        if rename_files(&mut content, &saved_as) {
+            *encoded = content.encode_to_vec().into();
+            content::check(encoded)?;
+        }
+        Ok(())
     }
 
     /// Checks and stores the new avatar of a user or a group, if it is an upload.
@@ -139,10 +231,6 @@ impl Intake {
 
 #[cfg(test)]
 mod tests {
-    use carillon_proto::v1;
-    use carillon_proto::v1::attachment::Kind;
-    use prost::Message as _;
-
     use super::*;
 
     const URL: &str = "media:000102030405060708090a0b0c0d0e0f";
@@ -202,7 +290,7 @@ mod tests {
             title: String::new(),
             messages: vec![message],
         };
-        for content in [
+        for mut content in [
             file,
             with(Kind::Image(Box::new(image))),
             with(Kind::Audio(Box::new(audio))),
@@ -211,6 +299,17 @@ mod tests {
             with(Kind::Forwarded(forwarded)),
         ] {
             assert_eq!(found(&content), [format!("{URL} a.png 7")], "{content:?}");
+            assert!(rename_files(&mut content, &|_| Some(
+                "b\u{202e}fdp.exe".to_owned()
+            )));
+            let mut encoded = Bytes::from(content.encode_to_vec());
+            clean_names(&mut encoded);
+            let content = content::unless_plain(&encoded);
+            assert_eq!(
+                found(&content),
+                [format!("{URL} b_fdp.exe 7")],
+                "{content:?}"
+            );
         }
         let mut secret = with(Kind::Encrypted(v1::Encrypted::default()));
         secret.attributes.insert("file".to_owned(), URL.to_owned());

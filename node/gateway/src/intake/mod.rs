@@ -7,16 +7,15 @@
 //! |---|---|---|
 //! | [`Draft`] | 1. the ids, the expiry and the time to send | all |
 //! | [`Intake::check`] | 2. the size and the form of the [`content`], the types of declared attributes, and [`reserved_attributes`] | all |
-//! | | 3. the conversation: no user writes to a broadcast; at its rate limit, `review` rejects a member | sent and scheduled messages |
+//! | | 3. the conversation: no user writes to a broadcast, or to a thread if the app has none; at its rate limit, `review` rejects a member | sent and scheduled messages |
 //! | [`Intake::review`] | 4. reserved kinds; the prices of indexing a long text, and of files | all but imports |
 //! | | 5. the [`filters`]; `check` already passes a short text without a match | all but imports and the backend's own messages |
 //! | | 6. the sender's [`file_access`] is checked, and the files are stored ([`media`]) | all |
 //! | | 7. the review webhook | as the filters |
-//! | | 8. the budget of new contacts, for mentions in posts and their comments | sent and scheduled messages |
 //!
 //! So a content that the first three steps reject costs no request to another system. The files
-//! come before the webhook, so that they cannot change after it. A content that the webhook
-//! replaces takes steps 2 and 6 again, and a masked one step 2 for its attributes.
+//! come before the webhook, so that they cannot change after it; their names are stored after it.
+//! A content that the webhook replaces takes step 2 again, and a masked one step 2 for its attributes.
 //! [`forwards`] are verified before step 5, and lose their mark if a later step changes them.
 //! [`reposts`] are checked in step 2, and their originals are read before step 5.
 //! Add a rule for all content to `check` if it needs no I/O,
@@ -29,9 +28,11 @@
 //! - [`screening`]: filters and reviews the [`visible_text`] of other requests, such as names.
 //!   [`filter_reports`]: creates the reports that filters ask for. [`late_reviews`]: reviews what
 //!   was accepted while the review webhook was down.
+//!   [`report_copies`]: reads the evidence of a report that other shards have.
 //! - [`request_size`]: counts the fields of a request before it is decoded.
 //! - [`consent`]: asks users before they are added, and spends the budget of new contacts.
-//!   [`direct_sends`]: keeps the sends of a stream in order while a first message is checked.
+//!   [`direct_sends`]: keeps the sends of a stream in order while a first message or a mention is
+//!   checked.
 //! - [`storage`]: the budget of stored bytes.
 //! - [`emoji`]: the form of emoji in reactions.
 //!
@@ -58,6 +59,7 @@ pub(crate) mod gzip;
 mod late_reviews;
 pub(crate) mod media;
 mod rendering;
+mod report_copies;
 pub(crate) mod reposts;
 pub(crate) mod request_size;
 mod reserved_attributes;
@@ -83,11 +85,13 @@ use carillon_webhooks::review::Review;
 use prost::Message as _;
 use tokio::time::Instant;
 
+use crate::accounts::tenants::Tenants;
 use crate::admission::Admission;
 use crate::admission::work::INDEXED_BYTES_FREE;
 pub(crate) use crate::intake::draft::{Draft, NewMessage, Purpose};
 use crate::intake::filter_reports::FilterReports;
 use crate::intake::filters::Filters;
+use crate::intake::media::Stage;
 use crate::intake::reviews::Passed;
 use crate::shards::Shards;
 use crate::tenants;
@@ -119,6 +123,7 @@ pub(crate) struct Accepted<'a, P>(Draft<'a, P>);
 /// Checks and reviews what clients send, before it becomes a command.
 pub struct Intake {
     pub(crate) admission: Arc<Admission>,
+    pub(crate) tenants: Arc<Tenants>,
     pub(crate) shards: Shards,
     pub(crate) filters: Filters,
     pub(crate) reports: FilterReports,
@@ -141,6 +146,7 @@ impl Intake {
         mut draft: Draft<'a, P>,
     ) -> Result<Checked<'a, P>, Failure> {
         content::check(&draft.content)?;
+        media::clean_names(&mut draft.content);
         let has_repost = self.check_repost(&draft.conversation, &mut draft.content)?;
         if content::is_markdown(&draft.content) {
             check_api_key(draft.actor.caller, "Content.markdown")?;
@@ -152,8 +158,16 @@ impl Intake {
 
         if P::HAS_CONVERSATION_LIMIT {
             let caller = draft.actor.caller;
-            if draft.conversation.is_broadcast() && matches!(caller, Caller::User(_)) {
+            if draft.conversation.is_broadcast() && caller.is_user() {
                 return Err(CommandError::InsufficientRole.into());
+            }
+            if self
+                .admission
+                .limits
+                .consent
+                .denies_replies(caller, &draft.conversation)
+            {
+                return Err(CommandError::NoThreads.into());
             }
             // No membership limits who writes to a broadcast. So an API key that is bound to some
             // users or conversations must list the broadcast itself.
@@ -176,7 +190,6 @@ impl Intake {
 
         // Each condition stands for a step of `review` that has something to do.
         if has_repost
-            || !self.mentioned_in_posts(&draft).is_empty()
             || self.may_have_price(&draft)
             || self.may_begin_reserved(&draft)
             || self.names_media(&draft.content)
@@ -241,10 +254,11 @@ impl Intake {
         self.check_media(draft.actor, P::IS_HISTORY, &draft.content)
             .await?;
         let (holder, user) = (draft.holder(), draft.actor.user);
-        self.store_media(&holder, user, &draft.content).await?;
 
         // Step 7: the review webhook.
         if let Some(webhook) = self.webhook_for(&draft) {
+            self.store_media((&holder, user), &mut draft.content, Stage::BeforeReview)
+                .await?;
             let passed = reviews::ask(webhook, &draft).await?;
             match passed {
                 // The backend is trusted, so its content skips the filters and the check of access
@@ -254,7 +268,6 @@ impl Intake {
                     content::check(&replacement)?;
                     self.check_repost(&draft.conversation, &mut replacement)?;
                     self.check_attributes(&replacement)?;
-                    self.store_media(&holder, user, &replacement).await?;
                     draft.content = replacement;
                 }
                 // Moderators see a text that a filter reports anyway.
@@ -266,14 +279,11 @@ impl Intake {
                 Passed::Unchanged | Passed::Unreviewed(_) => {}
             }
         }
+        self.store_media((&holder, user), &mut draft.content, Stage::Final)
+            .await?;
 
         // A forwarded copy that the filters or the webhook have changed loses its mark.
         verified.apply(&mut draft.content);
-
-        // Step 8: the budget of new contacts.
-        let mentioned = self.mentioned_in_posts(&draft);
-        let deadline = Instant::now() + self.admission.limits.op_timeout;
-        Box::pin(self.spend_budget(draft.actor, &mentioned, deadline)).await?;
         Ok(Accepted(draft))
     }
 
@@ -334,7 +344,7 @@ impl Intake {
 /// Rejects a user who uses a call or a field whose text the filters cannot check. Development mode
 /// has no API keys, and allows it.
 pub(crate) fn check_api_key(caller: &Caller, what: &str) -> Result<(), Failure> {
-    if matches!(caller, Caller::User(_) | Caller::Console(_)) {
+    if caller.is_user() || matches!(caller, Caller::Console(_)) {
         let message = format!("{what} needs an API key; use it in the application backend");
         return Err(Failure::new(Reason::NotAllowed, message));
     }

@@ -37,6 +37,16 @@ const FREE_WRITES: [&str; 6] = [
     "MarkRead",
     "SendPartialMessage",
 ];
+/// Writes with which users protect themselves. Only these use their reserve when the tenant has no
+/// budget, because a tenant key can act as any number of users.
+const PROTECTIVE_WRITES: [&str; 6] = [
+    "BlockUser",
+    "DeleteDevice",
+    "RemoveFollowers",
+    "RemoveMembers",
+    "Unfollow",
+    "UpdateSettings",
+];
 /// The reserve of a method is this fraction (1/8) of an allowance: about 100 small calls. All
 /// allowances have the same size, so the price is multiplied by this instead.
 const RESERVE_PART: u64 = 8;
@@ -54,26 +64,46 @@ impl Intake {
             return Ok(());
         }
 
-        let now = Instant::now();
+        let (Actor { caller, user }, now) = (actor, Instant::now());
+        if method.quota() == Quota::Sends {
+            self.tenants.acquire_send(caller, user)?;
+            return self.pay_message(actor, size_bytes, now).await;
+        }
+        let price = size_bytes as u64 + WRITE_BYTES;
+        if !PROTECTIVE_WRITES.contains(&method.name()) {
+            self.tenants.check_bytes(caller, user, price)?;
+        }
         let paid = self.pay_storage(actor, size_bytes, now).await;
 
         // The reserve is an allowance under the key of user and method, at a multiple of the price.
         // The budget never refills it: it lives on the bucket's free start and rate.
-        if paid.is_err() && method.quota() != Quota::Sends {
-            let key = method_key(actor.user.as_bytes(), method.name());
-            let price = (size_bytes as u64 + WRITE_BYTES) * RESERVE_PART;
+        if paid.is_err() {
+            let key = method_key(user.as_bytes(), method.name());
             let rate_limiter = &self.admission.rate_limiter;
-            if rate_limiter.take_allowance(actor.caller, &key, price, now) {
+            if rate_limiter.take_allowance(caller, &key, price * RESERVE_PART, now) {
+                self.tenants.count_bytes(user, price);
                 return Ok(());
             }
         }
         paid
     }
 
-    /// Counts a write against the budget of its user, if the caller has one.
+    /// [`Intake::pay_storage`] for a message, which then counts in the usage of its sender's tenant.
+    pub(crate) async fn pay_message(
+        &self,
+        actor: Actor<'_>,
+        size_bytes: usize,
+        now: Instant,
+    ) -> Result<(), Failure> {
+        self.pay_storage(actor, size_bytes, now).await?;
+        self.tenants.count_message(actor.user);
+        Ok(())
+    }
+
+    /// Counts a write against the budgets of its user and of their tenant, if the caller has these.
     ///
     /// # Errors
-    /// QUOTA_REACHED when both the allowance and the budget are too small.
+    /// QUOTA_REACHED when both the allowance and the user's budget are too small, or the tenant's is.
     pub(crate) async fn pay_storage(
         &self,
         actor: Actor<'_>,
@@ -81,16 +111,17 @@ impl Intake {
         now: Instant,
     ) -> Result<(), Failure> {
         let Actor { caller, user } = actor;
-        let Some(per_day) = self.admission.limits.consent.stored_bytes_per_day(caller) else {
-            return Ok(());
-        };
         let price = size_bytes as u64 + WRITE_BYTES;
+        self.tenants.check_bytes(caller, user, price)?;
         let rate_limiter = &self.admission.rate_limiter;
-        if rate_limiter.take_allowance(caller, user.as_bytes(), price, now) {
-            return Ok(());
+        if let Some(per_day) = self.admission.limits.consent.stored_bytes_per_day(caller)
+            && !rate_limiter.take_allowance(caller, user.as_bytes(), price, now)
+        {
+            // Boxed: otherwise each idle stream would hold the memory of a command.
+            Box::pin(self.pay_and_refill(actor, price, per_day)).await?;
         }
-        // Boxed: otherwise each idle stream would hold the memory of a command.
-        Box::pin(self.pay_and_refill(actor, price, per_day)).await
+        self.tenants.count_bytes(user, price);
+        Ok(())
     }
 
     /// Spends the price of this write, and the next allowance, from the budget in the user's shard.
@@ -126,8 +157,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn free_writes_name_methods_that_write() {
-        for name in FREE_WRITES {
+    fn lists_of_writes_name_methods_that_write() {
+        for name in FREE_WRITES.into_iter().chain(PROTECTIVE_WRITES) {
             let is_write = |method: &Method| method.name() == name && !method.is_read();
             assert!(Method::all().any(is_write), "{name}");
         }

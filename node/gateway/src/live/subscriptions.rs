@@ -255,7 +255,7 @@ impl Subscriptions {
         match tokio::time::timeout_at(deadline, receiver).await {
             Ok(Ok(head)) => Ok(head),
             Ok(Err(_)) => Err(Failure::draining()),
-            Err(_) => Err(OperationError::DeadlineExceeded {
+            Err(_) => Err(OperationError::ReadTimeout {
                 shard: self.router.shard_of(user.slot()).0,
             }
             .into()),

@@ -14,6 +14,7 @@ use carillon_api::limits::PAGE_ENTRIES_DEFAULT;
 use carillon_api::pages::{invalid_page_token, page_entries};
 use carillon_clock::now;
 use carillon_core::read::RowFilter;
+use carillon_core::version::ClusterVersion;
 use carillon_core::{ConversationId, InboxSeq, Seq, UserId};
 use carillon_proto::errors::Reason;
 use carillon_proto::v1;
@@ -43,6 +44,13 @@ impl Call {
                 )
             }
         };
+        // A node of an older release cannot decode these.
+        if matches!(
+            filter,
+            RowFilter::Threads | RowFilter::WithoutThreads | RowFilter::Mentions
+        ) {
+            self.gateway.router.require(ClusterVersion::V2)?;
+        }
 
         let query = query::ConversationList {
             user: self.user.clone(),
@@ -143,9 +151,10 @@ impl Call {
 
     /// Reads the previews of as many rows as fit into a page.
     async fn previews(&self, rows: &[ListedRow]) -> Result<ResolvedMessages, Failure> {
-        let refs = rows
-            .iter()
-            .map(|row| (row.conversation.clone(), Seq(row.state.last_seq)));
+        let refs = rows.iter().map(|row| {
+            let through = row.active_seq.unwrap_or(Seq(row.state.last_seq));
+            (row.conversation.clone(), through)
+        });
         self.resolver().previews(&refs.collect::<Vec<_>>()).await
     }
 
@@ -215,6 +224,9 @@ fn row_filter(filter: i32) -> Result<RowFilter, Failure> {
         Ok(v1::ConversationFilter::Archived) => Ok(RowFilter::Archived),
         Ok(v1::ConversationFilter::All) => Ok(RowFilter::All),
         Ok(v1::ConversationFilter::Invitations) => Ok(RowFilter::Invitations),
+        Ok(v1::ConversationFilter::Threads) => Ok(RowFilter::Threads),
+        Ok(v1::ConversationFilter::WithoutThreads) => Ok(RowFilter::WithoutThreads),
+        Ok(v1::ConversationFilter::Mentions) => Ok(RowFilter::Mentions),
         Err(_) => {
             let message = format!("unknown conversation filter {filter}");
             Err(Failure::new(Reason::InvalidFilter, message))

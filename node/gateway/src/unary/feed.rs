@@ -216,6 +216,8 @@ impl Call {
             let entries = page.entries.into_iter().filter(is_wanted).rev();
             let (positions, refs): (Vec<u64>, Vec<MessageRef>) = entries
                 .filter_map(|entry| Some((entry.inbox_seq, entry.message?)))
+                // A feed shows the summary of a thread, and not its replies.
+                .filter(|(_, (conversation, _))| !conversation.is_thread())
                 .unzip();
             let ResolvedMessages {
                 messages,

@@ -14,7 +14,6 @@
 use carillon_api::convert::conversation;
 use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::PAGE_ENTRIES_MAX;
-use carillon_auth::caller::Caller;
 use carillon_core::command::{ChangeFollowers, UpdateFollow};
 use carillon_core::feeds::{FOLLOWS_MAX, FollowersChange};
 use carillon_core::groups::settings::{JoinRule, SettingsChange};
@@ -75,7 +74,7 @@ impl Call {
         admit_members(users.len())?;
         // No user can put their posts into the feed of another one. So a user only approves
         // requests, while an application backend adds followers who have not asked.
-        let change = if matches!(self.caller, Caller::User(_)) {
+        let change = if self.caller.is_user() {
             FollowersChange::Approve(users.clone())
         } else {
             FollowersChange::Add(users.clone())

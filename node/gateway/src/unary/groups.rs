@@ -178,7 +178,7 @@ pub(super) fn settings(update: v1::ConversationUpdate) -> Result<SettingsChange,
         slow_mode_s,
         mention_all_permission: group_permission(update.mention_all_permission)?,
         list_members_permission: group_permission(update.list_members_permission)?,
-        reply_permission: group_permission(update.reply_permission)?,
+        reply_permission: reply_permission(update.reply_permission)?,
     })
 }
 
@@ -196,9 +196,19 @@ pub(crate) fn slow_mode(seconds: u32) -> Result<u32, Failure> {
 }
 
 fn group_permission(number: i32) -> Result<Option<GroupPermission>, Failure> {
+    let permission = reply_permission(number)?;
+    if permission == Some(GroupPermission::Nobody) {
+        let message =
+            "only reply_permission takes GROUP_PERMISSION_NOBODY; use GROUP_PERMISSION_ADMINS";
+        return Err(Failure::new(Reason::InvalidRequest, message));
+    }
+    Ok(permission)
+}
+
+fn reply_permission(number: i32) -> Result<Option<GroupPermission>, Failure> {
     let value = enum_value("group permission", number)?;
     Ok(Some(twin!(value, v1::GroupPermission => GroupPermission {
-        Everyone, Admins;
+        Everyone, Admins, Nobody;
         Unspecified => return Ok(None),
     })))
 }

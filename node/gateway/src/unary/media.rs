@@ -26,6 +26,8 @@ impl Call {
         let upload = media.create(&request.mime_type, request.size_bytes).await?;
         // The URL is signed, but the client gets it only after the daily budget is charged and the
         // record is stored. A small file has a minimum price, which limits the number of files.
+        let tenants = &self.gateway.accounts.tenants;
+        tenants.check_bytes(&self.caller, &self.user, request.size_bytes)?;
         if let Some(budget) = media.config().budget(&self.caller) {
             let spend = SpendBudget {
                 user: self.user.clone(),
@@ -37,6 +39,7 @@ impl Call {
             };
             self.gateway.execute(&spend, self.deadline).await?;
         }
+        tenants.count_bytes(&self.user, request.size_bytes);
         let files = self.gateway.files();
         files
             .create(media, &upload, &self.user, self.deadline)

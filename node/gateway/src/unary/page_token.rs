@@ -13,6 +13,8 @@ use bytes::{BufMut as _, BytesMut};
 use carillon_api::pages::PageToken;
 use carillon_codec::{Decode, DecodeError, Encode, Reader};
 use carillon_core::read::RowCursor;
+use carillon_core::records::TenantPosition;
+use carillon_core::tenants::TenantId;
 use carillon_core::webhooks::EventId;
 use carillon_core::{ConversationId, SLOTS, TimestampMs};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -33,6 +35,11 @@ pub(super) const PUBLIC_GROUPS: PageToken<RankedPosition> = PageToken::new(96);
 pub(crate) const ACCOUNTS: PageToken<NamePosition> = PageToken::new(97);
 /// The search among the members of a small group, which continues after the rank of its last match.
 pub(super) const MEMBERS_BY_RANK: PageToken<MemberPosition> = PageToken::new(98);
+
+/// The lists of tenants, of a tenant's users, and of its conversations.
+pub(crate) const TENANTS: PageToken<TenantId> = PageToken::new(83);
+pub(crate) const TENANT_USERS: PageToken<TenantPosition> = PageToken::new(84);
+pub(crate) const TENANT_CONVERSATIONS: PageToken<TenantPosition> = PageToken::new(85);
 
 /// The key is the number of a report.
 pub(crate) const REPORTS: PageToken<u64> = PageToken::new(72);

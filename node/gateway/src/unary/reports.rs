@@ -63,11 +63,11 @@ impl Call {
                 subject: subject.clone(),
                 reporter: Some(Box::new(reporter)),
                 statement: statement.clone(),
-                // `Shards::create_report` adds the profile of the reported user.
                 profile: None,
+                originals: Vec::new(),
                 has_webhook: rules.has_webhook,
             };
-            self.gateway.shards.create_report(command, self.deadline)
+            self.gateway.intake.copy_and_report(command, self.deadline)
         };
 
         // A report stores copies of its messages, which count against the reporter's storage

@@ -17,7 +17,7 @@ use carillon_core::inbox::conversation_state::{
     ConversationState, ConversationStateChange, HideHistory,
 };
 use carillon_core::records::Draft;
-use carillon_core::{CommandError, ConversationId, Seq};
+use carillon_core::{CommandError, ConversationId, Seq, TimestampMs};
 use carillon_proto::v1;
 use carillon_routing::operation::CommandResult;
 
@@ -51,6 +51,7 @@ impl Call {
             marked_unread: request.marked_unread,
             notifications: request.notifications.map(notifications).transpose()?,
             draft: request.draft.map(draft).transpose()?,
+            replaces_draft_at: request.replaces_draft_at_ms.map(TimestampMs),
             ..ConversationStateChange::default()
         };
         Ok(v1::UpdateConversationStateResponse {

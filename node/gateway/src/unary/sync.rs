@@ -138,6 +138,8 @@ impl Call {
 
         // A long poll: the inbox has nothing new yet.
         let wait_until = self.wait_until(Duration::from_millis(u64::from(request.wait_ms)));
+        let tenants = &self.gateway.accounts.tenants;
+        let _permit = tenants.open_stream(&self.caller, self.user.as_str())?;
         let subscription = InboxSubscription::new(&self, self.gateway.sessions.admit()?)?;
         // A user's reads take turns. Let the next one run, because this call only waits from now
         // on.

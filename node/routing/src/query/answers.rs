@@ -197,6 +197,9 @@ pub struct ListedRow {
     pub last_at: TimestampMs,
     /// The user's state of the conversation.
     pub state: v1::ConversationState,
+    /// For a thread: the last entry that has moved the row up. Its preview ends there, because later
+    /// replies may be rejected mentions.
+    pub active_seq: Option<Seq>,
 }
 
 impl ListedRow {

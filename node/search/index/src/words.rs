@@ -32,7 +32,7 @@ pub struct Word {
     /// The end of the word in the text, in bytes.
     pub end: usize,
     /// The position of the word among the words. `#tag` results in `tag` and `#tag` at the same
-    /// position.
+    /// position. Punctuation between two characters that are words of their own takes a position, too.
     pub position: usize,
     /// Whether further letters would extend the word. This is false in scripts without spaces.
     pub is_open: bool,
@@ -99,6 +99,8 @@ impl<'a> Words<'a> {
             return true;
         }
 
+        let follows_character = self.next_position > 0 && !self.word.is_open;
+        let mut has_punctuation = false;
         self.word.text.clear();
         // The kind of the word, once its first letter is read.
         let mut kind = None;
@@ -110,7 +112,10 @@ impl<'a> Words<'a> {
                     self.rest.push((letter, part, start, end));
                     break;
                 }
-                (LetterKind::Between, None) => mark = self.mark(letter, start),
+                (LetterKind::Between, None) => {
+                    has_punctuation |= !letter.is_whitespace();
+                    mark = self.mark(letter, start);
+                }
                 (LetterKind::Attached, Some(_)) | (LetterKind::Word, Some(LetterKind::Word)) => {
                     self.push(letter);
                     self.word.end = end;
@@ -136,6 +141,10 @@ impl<'a> Words<'a> {
         }
 
         self.word.is_open = kind == Some(LetterKind::Word);
+        // Characters in a row form a phrase, so a free position keeps 南京 out of 河南，京东.
+        if follows_character && has_punctuation && !self.word.is_open {
+            self.next_position += 1;
+        }
         self.word.position = self.next_position;
         self.next_position += 1;
 

@@ -320,7 +320,7 @@ pub(crate) fn configure(writer: &IndexWriter) -> tantivy::Result<()> {
 
 /// The format of the index. An index with another format is rebuilt. Increase it whenever
 /// [`crate::words`] or the fields change.
-const FORMAT: &str = "5:";
+const FORMAT: &str = "6:";
 
 fn payload(watermark: &[u8]) -> String {
     format!("{FORMAT}{}", STANDARD.encode(watermark))

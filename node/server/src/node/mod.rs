@@ -574,6 +574,9 @@ impl Node {
         task::spawn(self.clone().delete_replaced_data());
 
         task::spawn(self.admin_service().run_erasures());
+        if self.config.cluster.tenant_separator.is_some() {
+            task::spawn(self.admin_service().run_tenant_walks());
+        }
         task::spawn(self.clone().finish_erasures());
         task::spawn(self.clone().rewrite_files_on_request());
         task::spawn(self.clone().maintain_footprint_index());

@@ -20,6 +20,7 @@ use carillon_config::reserve::Reserve;
 use carillon_control::map::RecordRewind;
 use carillon_control::placement::Zone;
 use carillon_control::streams::{NodeReport, Scheduler};
+use carillon_core::records::ConversationKind;
 use carillon_gateway::limits::Limits;
 use carillon_gateway::{Features, Gateway, GatewayMetrics, GatewayOptions};
 use carillon_media::{Files, Media};
@@ -32,6 +33,7 @@ use carillon_push::worker::{NotificationContext, NotificationMetrics, Notificati
 use carillon_raft::{LINK_BUFFER_BYTES_DEFAULT, Links};
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
+use carillon_routing::first_message::FirstMessageRules;
 use carillon_routing::identity::Identity;
 use carillon_routing::router::Router;
 use carillon_search::{Search, declared_attributes};
@@ -379,11 +381,17 @@ impl<'a> Base<'a> {
             self.replicas.clone(),
             observer.clone(),
         );
+        let consent = config.clients.consent_rules()?;
         let timers = Timers::new(
             self.router.clone(),
             clients.files.clone(),
             self.security.clone(),
-            config.clients.consent_rules()?.can_message,
+            FirstMessageRules {
+                default_can_message: consent.can_message,
+                new_contacts_per_day: consent.budget_of_users(config.auth.is_some()),
+                is_reserved: consent.reserves_kind(ConversationKind::Direct),
+            },
+            config.cluster.tenancy(),
         );
 
         let notifications = workers.notifications.as_ref();
@@ -441,6 +449,11 @@ fn limits(config: &Config) -> anyhow::Result<Limits> {
         message_change_window: config.clients.message_change_window,
         consent: config.clients.consent_rules()?,
         tenancy: config.cluster.tenancy(),
+        tenant_budgets: carillon_core::records::TenantBudgets {
+            streams_max: Some(config.clients.tenant_streams_max),
+            sends_per_s: Some(config.clients.tenant_sends_per_s),
+            stored_bytes_per_day: Some(config.clients.tenant_stored_bytes_per_day),
+        },
         reports: config.report_rules(),
         locked_profile_fields: config.clients.locked_fields()?,
         token_clock_skew: config

@@ -228,6 +228,7 @@ mod tests {
             can_message: None,
             expiry: None,
             first_attempt: None,
+            consenting: None,
         })
     }
 

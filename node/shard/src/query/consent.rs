@@ -5,6 +5,7 @@
 //! then asks their own shards for `Admissions`: whether each one lets the actor add them.
 
 use carillon_clock::now;
+use carillon_core::apply::may_message;
 use carillon_core::groups::permissions::Action;
 use carillon_core::read::Reader;
 use carillon_core::view::ReadView;
@@ -68,5 +69,12 @@ impl Answerable for query::Candidates {
 impl Answerable for query::Blockers {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(read::blockers(view, &self.user, BLOCKERS_MAX))
+    }
+}
+
+impl Answerable for query::MayMessage {
+    fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let (direct, sender) = (&self.conversation, &self.sender);
+        Ok(may_message(view, now(), direct, sender, self.can_message))
     }
 }

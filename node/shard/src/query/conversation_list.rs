@@ -9,6 +9,7 @@ use carillon_api::convert::conversation_state;
 use carillon_api::limits::SEARCHED_CONVERSATIONS_MAX;
 use carillon_core::read::{self, RowsQuery};
 use carillon_core::view::ReadView;
+use carillon_proto::v1;
 use carillon_routing::query::{self, ConversationListAnswer, ListedRow};
 
 use crate::conversation_list_cache::ConversationListCache;
@@ -41,7 +42,11 @@ pub(super) fn page(
         .into_iter()
         .map(|(conversation, state)| ListedRow {
             last_at: state.row.last_at,
-            state: conversation_state(&conversation, &state),
+            active_seq: conversation.is_thread().then_some(state.row.active_seq),
+            state: v1::ConversationState {
+                unread_replies: page.unread_replies.get(&conversation).copied().unwrap_or(0),
+                ..conversation_state(&conversation, &state)
+            },
             conversation,
         });
     Ok(ConversationListAnswer {

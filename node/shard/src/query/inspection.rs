@@ -55,7 +55,7 @@ fn badge_row(one: &BadgeRow) -> v1::BadgeRow {
         conversation_id: one.conversation.as_str().to_owned(),
         badge: one.badge,
         unread: one.row.unread,
-        mentions: one.row.mentions,
+        mentions: one.row.all_mentions(),
         level: convert::notification_level(one.level).into(),
         archived: one.row.preferences.archived,
         marked_unread: one.row.preferences.marked_unread,

@@ -44,6 +44,7 @@ mod shown;
 mod subscribe;
 mod support;
 mod sync;
+mod tenants;
 mod users;
 
 use carillon_core::CommandError;

@@ -55,6 +55,7 @@ pub(super) fn root(reader: &Reader<'_, impl ReadView>) -> Option<Box<v1::Message
     let entry = reader.timeline().ok()?.entry(seq);
     Some(Box::new(match entry {
         Some(entry) => message(&mut reader, seq, entry),
+        None if reader.has_hidden(seq) => convert::hidden_message(&parent, seq),
         // The thread has outlived its root, which the parent's retention has removed.
         None => convert::removed_message(parent.as_str(), seq, deletion::Reason::Retention),
     }))

@@ -68,6 +68,7 @@ fn state() -> MemoryView {
             can_message: Some(Who::Everyone),
             expiry: None,
             first_attempt: None,
+            consenting: None,
         }
         .into());
     }

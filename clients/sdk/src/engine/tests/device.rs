@@ -13,7 +13,7 @@ use crate::engine::{
     CallId, Effect, Engine, Input, Now, REFRESH_INTERVAL_MS, Request, Response, ViewId,
 };
 use crate::error::{Error, Result};
-use crate::model::{ConversationRow, ListState, TimelineItem, TimelineState};
+use crate::model::{ConversationRow, ListFilter, ListState, TimelineItem, TimelineState};
 use crate::options::Options;
 use crate::updates::{Reader, Updates};
 
@@ -63,7 +63,7 @@ impl Device {
             .open_timeline(TIMELINE, TEAM.to_owned(), None)
             .expect("opened");
         let mut device = Self {
-            list: engine.open_list(LIST, false),
+            list: engine.open_list(LIST, ListFilter::Active),
             engine,
             now: Now {
                 uptime_ms: 0,

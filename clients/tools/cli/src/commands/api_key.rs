@@ -6,7 +6,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use carillon_auth::api_keys::{IdPatterns, Restrictions, Scope, make};
+use carillon_auth::api_keys::{ApiKeys, IdPatterns, Restrictions, Scope, make};
 use carillon_auth::console::ConsoleRole;
 use carillon_auth::identity::{NAME_BYTES_MAX, is_name};
 use clap::{Args, Subcommand};
@@ -55,6 +55,13 @@ pub struct CreateArguments {
     /// A final `*` stands for any rest of an ID.
     #[arg(long = "for-conversation", value_name = "CONVERSATION")]
     for_conversations: Vec<String>,
+    /// Create the key of this tenant, for a customer
+    ///
+    /// The key acts as any user of the tenant, with the filters, limits and bans of that user. Give the
+    /// name without the separator. The only scopes are chat.read and chat.write.
+    #[arg(long, value_name = "TENANT", value_parser = name)]
+    #[arg(conflicts_with_all = ["console_roles", "for_users", "for_conversations"])]
+    tenant: Option<String>,
 }
 
 fn lifetime(text: &str) -> Result<Duration, String> {
@@ -95,12 +102,33 @@ fn role(text: &str) -> Result<ConsoleRole, String> {
     found.ok_or_else(|| format!("one of {}", ConsoleRole::list(&ConsoleRole::ALL)))
 }
 
+/// Says so if a tenant may end earlier than its author expects. The command does not know the separator.
+fn tenant_warning(arguments: &CreateArguments) -> Option<String> {
+    let patterns = arguments
+        .for_users
+        .iter()
+        .filter_map(|user| user.strip_suffix('*'));
+    let mut names = patterns.chain(arguments.tenant.as_deref());
+    names.find_map(|name| {
+        let is_tenant = arguments.tenant.is_some();
+        let is_cut = |one: &char| name.matches(*one).count() > usize::from(!is_tenant);
+        let separator = ['.', '_', '-'].into_iter().find(is_cut)?;
+        let (tenant, _) = name.split_once(separator)?;
+        Some(format!(
+            "warning: if the cluster's tenant separator is '{separator}', the tenant of {name} is only \
+             {tenant}; give each customer a name without the separator"
+        ))
+    })
+}
+
 /// Creates an API key, and prints it once. Only the secret is on stdout, so that users can redirect
 /// it to a file.
 pub fn run(command: ApiKeyCommand, output: Output) -> anyhow::Result<()> {
     let ApiKeyCommand::Create(arguments) = command;
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
+    let warning = tenant_warning(&arguments);
     let restrictions = Restrictions {
+        tenant: arguments.tenant,
         expires_at_s: arguments
             .expires_in
             .map(|lifetime| (now + lifetime).as_secs()),
@@ -118,6 +146,12 @@ pub fn run(command: ApiKeyCommand, output: Output) -> anyhow::Result<()> {
     if !roles.is_empty() {
         // The debug form of a list of plain names is a valid TOML array.
         entry += &format!("console_roles = {roles:?}\n");
+    }
+
+    // Nodes would reject the whole file for one invalid entry.
+    ApiKeys::parse(&entry)?;
+    if let Some(warning) = warning {
+        output::note(&warning)?;
     }
 
     match output {

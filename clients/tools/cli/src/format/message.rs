@@ -225,6 +225,9 @@ fn change(system_message: &v1::SystemMessage) -> String {
         Some(Change::MembersAdded(added)) => {
             format!("{} added {}", added.actor_id, others(&added.member_ids, ""))
         }
+        Some(Change::UsersMentioned(mention)) => {
+            format!("{} mentioned you in a post", mention.actor_id)
+        }
         Some(Change::MembersRemoved(removed)) => {
             let left = removed.member_ids == [removed.actor_id.clone()];
             let mut text = if left {
@@ -347,19 +350,9 @@ fn updated(update: &v1::ConversationUpdate) -> String {
         parts.push("changed attributes".to_owned());
     }
 
-    match update.send_permission() {
-        v1::GroupPermission::Unspecified => {}
-        v1::GroupPermission::Everyone => parts.push("allowed everyone to send messages".to_owned()),
-        v1::GroupPermission::Admins => {
-            parts.push("allowed only admins to send messages".to_owned())
-        }
-    }
-    match update.add_members_permission() {
-        v1::GroupPermission::Unspecified => {}
-        v1::GroupPermission::Everyone => parts.push("allowed everyone to add members".to_owned()),
-        v1::GroupPermission::Admins => parts.push("allowed only admins to add members".to_owned()),
-    }
     for (permission, action) in [
+        (update.send_permission(), "send messages"),
+        (update.add_members_permission(), "add members"),
         (update.reply_permission(), "reply in threads"),
         (update.mention_all_permission(), "mention all members"),
         (update.list_members_permission(), "see the members"),
@@ -368,6 +361,7 @@ fn updated(update: &v1::ConversationUpdate) -> String {
             v1::GroupPermission::Unspecified => {}
             v1::GroupPermission::Everyone => parts.push(format!("allowed everyone to {action}")),
             v1::GroupPermission::Admins => parts.push(format!("allowed only admins to {action}")),
+            v1::GroupPermission::Nobody => parts.push(format!("allowed no one to {action}")),
         }
     }
 

@@ -11,6 +11,7 @@
 
 mod description;
 mod source;
+mod tenant;
 mod threads;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -20,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use carillon_cli::arguments::{Actor, Cluster, Output};
+use carillon_cli::arguments::{Cluster, Output};
 use carillon_cli::commands::group::all_members;
 use carillon_cli::output;
 use carillon_client::proto::message::Body;
@@ -54,8 +55,17 @@ const REMEMBERED_MAX: usize = 10_000;
 /// The options of `carillon export`.
 #[derive(Debug, Args)]
 pub struct ExportArguments {
-    #[command(flatten)]
-    actor: Actor,
+    /// User whose conversations are exported
+    #[arg(long = "as", visible_alias = "user", value_name = "USER")]
+    #[arg(required_unless_present = "tenant")]
+    user: Option<String>,
+    /// Export all conversations and users of this tenant
+    ///
+    /// After an interruption, run the same command again. Needs an API key with the scopes `users` and
+    /// `chat.read`.
+    #[arg(long, value_name = "TENANT", requires = "to")]
+    #[arg(conflicts_with_all = ["user", "conversations", "format", "own_view"])]
+    tenant: Option<String>,
     /// Conversation IDs (default: all of the user's)
     #[arg(value_name = "CONVERSATION")]
     conversations: Vec<String>,
@@ -111,7 +121,9 @@ impl ExportWriter {
 
 struct Export<'a> {
     user: Api,
-    user_id: &'a str,
+    user_id: String,
+    /// The file gets all users of a tenant, each with all their blocks.
+    has_all_users: bool,
     /// Whether the export tries to read restrictions as other users, which needs an API key.
     reads_as_others: bool,
     backend: BackendClient,
@@ -129,13 +141,26 @@ struct Export<'a> {
     files: u64,
 }
 
-/// Exports conversations as a user sees them.
+/// Exports conversations as a user sees them, or a whole tenant.
 pub async fn export(
     arguments: ExportArguments,
     cluster: &Cluster,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
-    let user = connect(cluster, &arguments.actor.user).await?;
+    match (&arguments.tenant, &arguments.to, &arguments.user) {
+        (Some(name), Some(to), _) => tenant::export(&arguments, (name, to), cluster, output).await,
+        (_, _, Some(user)) => export_user(&arguments, user, cluster, output).await,
+        _ => anyhow::bail!("nothing to export; give --as, or --tenant and --to"),
+    }
+}
+
+async fn export_user(
+    arguments: &ExportArguments,
+    user_id: &str,
+    cluster: &Cluster,
+    output: Output,
+) -> anyhow::Result<ExitCode> {
+    let user = connect(cluster, user_id).await?;
     let are_all = arguments.conversations.is_empty();
     let omissions = &arguments.report.omissions()?;
     let rows = match all_of(&user).await {
@@ -148,7 +173,7 @@ pub async fn export(
     };
 
     // Posts are in no conversation list.
-    let own_posts = posts_id(&arguments.actor.user);
+    let own_posts = posts_id(user_id);
     let mut ids: Vec<String> = if are_all {
         let listed = rows.iter().map(|row| row.0.clone());
         listed.chain([own_posts.clone()]).collect()
@@ -157,14 +182,17 @@ pub async fn export(
     };
     let mut states: HashMap<String, v1::ConversationState> = rows.into_iter().collect();
 
-    let mut export = Export::open(&arguments, cluster, user, omissions).await?;
+    let out = create(arguments.to.as_deref())?;
+    let own = if_permitted(privacy(&user, user_id).await, omissions);
+    let mut export = Export::new(arguments, cluster, user, out, omissions)?;
+    export.privacy = own.context("cannot export the settings and blocks")?;
     if are_all {
         ids.extend(export.own_threads().await?);
         count_thread_states(&states, omissions);
     }
 
     let selected = select(&ids);
-    let bar = progress_bar(&arguments, selected.len(), output);
+    let bar = progress_bar(arguments, selected.len(), output);
     let has_own_posts = selected.contains_key(&own_posts);
     for (id, selection) in selected {
         let written = match export.user.get_conversation(id.as_str()).await {
@@ -180,11 +208,7 @@ pub async fn export(
                 Ok(())
             }
             Ok(conversation) => {
-                export.state(
-                    &id,
-                    &arguments.actor.user,
-                    states.remove(&id).unwrap_or_default(),
-                )?;
+                export.state(&id, user_id, states.remove(&id).unwrap_or_default())?;
                 export
                     .conversation(conversation, selection, id == own_posts)
                     .await
@@ -223,6 +247,15 @@ pub async fn export(
     // Other omissions are expected. This one means that the cluster has lost stored messages.
     let has_lost = tallies.contains_key(&Omission::UnavailableMessage);
     Ok(ExitCode::from(if has_lost { INCOMPLETE } else { 0 }))
+}
+
+/// Creates the output file. Without one, the export goes to standard output.
+fn create(to: Option<&Path>) -> anyhow::Result<Box<dyn Write + Send>> {
+    let Some(file) = to else {
+        return Ok(Box::new(io::stdout()));
+    };
+    let created = File::create(file).with_context(|| format!("cannot write {}", file.display()))?;
+    Ok(Box::new(created))
 }
 
 /// Counts the user's choices for threads as omissions. An imported thread is in no user's
@@ -343,30 +376,21 @@ fn if_permitted<T>(
 }
 
 impl<'a> Export<'a> {
-    /// Creates the output, and reads the user's privacy settings.
-    async fn open(
-        arguments: &'a ExportArguments,
+    fn new(
+        arguments: &ExportArguments,
         cluster: &Cluster,
         user: Api,
+        out: Box<dyn Write + Send>,
         omissions: &'a Omissions,
     ) -> anyhow::Result<Self> {
-        let out: Box<dyn Write + Send> = match &arguments.to {
-            Some(file) => {
-                let created = File::create(file);
-                let created =
-                    created.with_context(|| format!("cannot write {}", file.display()))?;
-                Box::new(BufWriter::new(created))
-            }
-            None => Box::new(BufWriter::new(io::stdout())),
-        };
-
-        let privacy = if_permitted(privacy(&user, &arguments.actor.user).await, omissions);
+        let out: Box<dyn Write + Send> = Box::new(BufWriter::new(out));
         Ok(Self {
             user,
             backend: BackendClient::new(&cluster.endpoints, cluster.credentials()?)?,
-            privacy: privacy.context("cannot export the settings and blocks")?,
+            privacy: None,
             ignores_bans: arguments.ignore_bans,
-            user_id: &arguments.actor.user,
+            user_id: arguments.user.clone().unwrap_or_default(),
+            has_all_users: arguments.tenant.is_some(),
             reads_as_others: arguments.format == ExportFormat::Jsonl && !arguments.own_view,
             out: match arguments.format {
                 ExportFormat::Jsonl => ExportWriter::Lines(out),
@@ -402,6 +426,7 @@ impl<'a> Export<'a> {
             marked_unread: known.marked_unread.then_some(true),
             notifications: known.notifications,
             draft: known.draft,
+            replaces_draft_at_ms: None,
         };
         if state == v1::UpdateConversationStateRequest::default() {
             return Ok(());
@@ -438,6 +463,7 @@ impl<'a> Export<'a> {
             | v1::ConversationKind::Broadcast => (false, false),
             // The author's blocks are the bans of posts. The file has all of them only if the
             // author is this user, and the privacy settings were readable.
+            v1::ConversationKind::Posts if self.has_all_users => (false, false),
             v1::ConversationKind::Posts => (false, !are_own_posts || self.privacy.is_none()),
             _ => (true, true),
         };
@@ -486,10 +512,10 @@ impl<'a> Export<'a> {
     /// Adds the bans of a group. Returns whether the credentials can read them.
     async fn read_bans(&self, group: &mut Conversation) -> Result<bool, ClientError> {
         // Only the owner and admins can list bans. `described` has put the owner first.
-        let is_admin = group.admins.iter().any(|admin| admin == self.user_id);
+        let is_admin = group.admins.contains(&self.user_id);
         let admin = match group.members.first() {
             Some(owner) if self.reads_as_others && !is_admin => owner.as_str(),
-            _ => self.user_id,
+            _ => &self.user_id,
         };
         let read = add_bans(&self.user.as_user(admin)?, group).await;
         Ok(if_permitted(read, self.omissions)?.is_some())
@@ -725,7 +751,7 @@ impl<'a> Export<'a> {
         let is_token = |error| has_reason(error, &[Reason::NotAllowed]);
         self.reads_as_others = !read.as_ref().is_err_and(is_token);
         let mut user = if_permitted(read, self.omissions)?;
-        if let Some(User { blocks, .. }) = &mut user {
+        if let Some(User { blocks, .. }) = user.as_mut().filter(|_| !self.has_all_users) {
             blocks.retain(|block| users.binary_search(&block.user_id.as_str()).is_ok());
         }
         Ok(user)
@@ -750,8 +776,13 @@ impl<'a> Export<'a> {
             for profile in profiles {
                 let mut own = self.privacy.take_if(|own| own.id == profile.user_id);
                 let is_deactivated = profile.deleted || banned.contains(profile.user_id.as_str());
-                if own.is_none() && self.reads_as_others && !is_deactivated {
+                if own.is_none() && self.reads_as_others && (self.has_all_users || !is_deactivated)
+                {
                     own = self.privacy_among(&profile.user_id, &users).await?;
+                }
+                if self.has_all_users {
+                    // Each user can download their own picture.
+                    self.user = self.user.as_user(&profile.user_id)?;
                 }
                 let location = format!("user {}", profile.user_id);
                 self.file(&profile.avatar_url, &location).await?;

@@ -6,6 +6,7 @@
 mod pages;
 mod posts;
 mod restrictions;
+mod tenants;
 mod threads;
 
 use std::io::{BufRead as _, BufReader};
@@ -39,6 +40,10 @@ struct Cluster {
 
 impl Cluster {
     fn start() -> Result<Self> {
+        Self::with_env(&[])
+    }
+
+    fn with_env(env: &[(&str, &str)]) -> Result<Self> {
         let directory = TempDir::new()?;
         let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
         let mut bases = std::iter::repeat_with(|| rand::random_range(10_000..19_000_u16));
@@ -48,6 +53,7 @@ impl Cluster {
             .args(["dev", "-o", "json", "--nodes", "1", "--shards", "2"])
             .args(["--port-base", &base.to_string(), "--data"])
             .arg(directory.path().join("data"))
+            .envs(env.iter().copied())
             .stdout(Stdio::piped())
             .spawn()
             .context("cannot start carillon; run `make build` first")?;

@@ -6,7 +6,7 @@
 import { useMemo, useState, type ReactNode } from "react";
 import type { Chat, Timeline, TimelineItem } from "../../api.ts";
 import { hideMessages, pinMessage, unpinMessage, type Permissions } from "../../messenger/index.ts";
-import { usePermissions } from "../messenger.ts";
+import { usePermissions } from "../permissions.ts";
 import type { LiveTimeline } from "../views.ts";
 import { useEnvironment } from "./context.tsx";
 import { EmojiButton } from "./emoji.tsx";

@@ -46,8 +46,16 @@ interface Typed {
 const isSame = (one: Typed, other: Typed | undefined) =>
   one.text === other?.text && one.replyTo === other.replyTo;
 
+/** Runs `work`, and ignores its errors: a browser may forbid the storage, or it may be full. */
+function withSession(work: (session: Storage) => unknown) {
+  try {
+    work(sessionStorage);
+  } catch {}
+}
+
 /** The message in the field. It follows the stored draft, also of another device, unless the user types here. */
-export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Error) => void) {
+export function useDraft({ id, draft, setDraft }: LiveTimeline, onError: (error: Error) => void) {
+  const key = `carillon/${useChat().user}/${id}`;
   const stored: Typed = { text: draft?.text ?? "", replyTo: draft?.reply_to_seq };
   // What the user has typed here. While it is unset, the field shows the stored draft.
   const [typed, setTyped] = useState<Typed>();
@@ -59,8 +67,13 @@ export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Err
     unsaved.current = undefined;
     if (!next) return;
     saved.current = next;
-    setDraft(next.text, next).catch(onError);
-  }, [setDraft, onError]);
+    // A page that unloads cannot wait for the store. So the tab has a copy until the store has the draft.
+    const copy = JSON.stringify(next);
+    withSession(session => (session[key] = copy));
+    setDraft(next.text, next)
+      .catch(onError)
+      .then(() => withSession(session => session[key] === copy && delete session[key]));
+  }, [key, setDraft, onError]);
 
   useEffect(() => {
     // `stored` may not show the last save yet. So a text needs no save only if both agree with it.
@@ -80,6 +93,8 @@ export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Err
   }, [stored.text, stored.replyTo]);
 
   useEffect(() => {
+    // Saves the copy that the last page has left. Without one, `JSON.parse` throws.
+    withSession(session => ((unsaved.current = JSON.parse(session[key])), save()));
     const controller = new AbortController();
     for (const type of ["beforeunload", "visibilitychange"]) {
       addEventListener(type, save, { capture: true, signal: controller.signal });

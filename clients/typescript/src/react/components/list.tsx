@@ -13,7 +13,7 @@ import {
   useState,
   type KeyboardEvent,
 } from "react";
-import type { ConversationRow } from "../../api.ts";
+import type { ConversationRow, ListOptions } from "../../api.ts";
 import { useConversations, useStatus } from "../views.ts";
 import { Avatar } from "./avatar.tsx";
 import { useEnvironment } from "./context.tsx";
@@ -33,12 +33,10 @@ const OVERSCAN_ROWS = 5;
 const PAGE_KEY_ROWS = 10;
 const BADGE_COUNT_MAX = 99;
 
-export interface ConversationListViewProps {
+export interface ConversationListViewProps extends ListOptions {
   /** The full id of the open conversation. */
   selectedId?: string;
   onSelect: (id: string, row: ConversationRow) => void;
-  /** Shows the archived conversations instead of the others. */
-  archived?: boolean;
   className?: string;
 }
 
@@ -47,10 +45,11 @@ export function ConversationListView({
   selectedId,
   onSelect,
   archived,
+  filter,
   className = "",
 }: ConversationListViewProps) {
   const { chat, texts } = useEnvironment();
-  const { rows: listed, loading, hasMore, loadMore } = useConversations(chat, { archived });
+  const { rows: listed, loading, hasMore, loadMore } = useConversations(chat, { archived, filter });
   // `rows` has each nested thread below its parent, so its order differs from that of `listed`.
   const { rows, nestedIds } = useMemo(() => nestThreads(listed), [listed]);
   const scroller = useRef<HTMLDivElement>(null);
@@ -242,7 +241,15 @@ export function DefaultConversationRow({ row, nested }: ConversationRowProps) {
               @
             </Sign>
           )}
-          {row.markedUnread && !row.unread && <Sign label={texts.markedUnread} className="carillon-badge" />}
+          {row.unreadReplies > 0 && (
+            <Sign label={texts.unreadReplies(row.unreadReplies)} className="carillon-delivery">
+              <Icon path={ICONS.thread} />
+              {row.unreadReplies}
+            </Sign>
+          )}
+          {row.markedUnread && !row.unread && !row.mentions && (
+            <Sign label={texts.markedUnread} className="carillon-badge" />
+          )}
           {row.unread > 0 && (
             <Sign label={texts.unreadCount(row.unread)} className="carillon-badge" data-muted={row.muted}>
               {row.unread > BADGE_COUNT_MAX ? `${BADGE_COUNT_MAX}+` : row.unread}

@@ -2,9 +2,10 @@
 //
 // A thread is a conversation with the replies to one message, its root. The root belongs to another
 // conversation, the parent. A user who follows a thread is its member, and has it in the conversation list.
+// A guest has it there, too, but gets only the replies that mention them.
 import { useEffect, useLayoutEffect, useRef, useState, type ReactNode } from "react";
 import { joinConversation, leaveConversation } from "../../messenger/index.ts";
-import { usePermissions } from "../messenger.ts";
+import { usePermissions } from "../permissions.ts";
 import { useTimeline, type LiveTimeline } from "../views.ts";
 import { useCommands } from "./actions.tsx";
 import { useEnvironment } from "./context.tsx";
@@ -45,23 +46,49 @@ export function ThreadFrame({ autoFocus, onClose, children }: PanelProps) {
 }
 
 /** The title, and the buttons to follow and to close. */
-export function ThreadBar({ timeline: { id, row }, onClose }: { timeline: LiveTimeline; onClose(): void }) {
+export function ThreadBar({
+  timeline: { id, row, items },
+  onClose,
+}: {
+  timeline: LiveTimeline;
+  onClose(): void;
+}) {
   const { chat, texts } = useEnvironment();
   const may = usePermissions(chat, id);
   const [error, setError] = useState<Error>();
+  const [hasJoined, setJoined] = useState(false);
   // `row` is the thread's entry in the user's list. Leaving only hides it.
-  const follows = Boolean(row && !row.summary.state?.hidden);
-  const toggle = () =>
-    (follows ? leaveConversation : joinConversation)(chat, id).then(() => setError(undefined), setError);
+  const { state, root, last_message } = row?.summary ?? {};
+  const isListed = row && !state?.hidden;
+  // A mention in comments makes a guest, who has a row but does not follow. No call tells a guest from a
+  // member, so a mentioned user who has not replied gets both buttons.
+  const mayBeGuest =
+    may.hasComments &&
+    !hasJoined &&
+    !items.some(item => item.own) &&
+    [root, last_message].some(message => message?.content?.mentioned_user_ids?.includes(chat.user));
+  const button = (label: string, joins: boolean) => (
+    <button
+      type="button"
+      className="carillon-link-button"
+      onClick={() =>
+        (joins ? joinConversation : leaveConversation)(chat, id).then(
+          () => (setError(undefined), setJoined(joins)),
+          setError,
+        )
+      }
+    >
+      {label}
+    </button>
+  );
   return (
     <>
       <div className="carillon-thread-bar">
         <b className="carillon-ellipsis">{may.hasComments ? texts.comments : texts.thread}</b>
-        {(follows ? may.leave : may.follow) && (
-          <button type="button" className="carillon-link-button" onClick={toggle}>
-            {follows ? texts.unfollowThread : texts.followThread}
-          </button>
-        )}
+        {isListed && mayBeGuest && may.follow && button(texts.followThread, true)}
+        {isListed
+          ? may.leave && button(texts.unfollowThread, false)
+          : may.follow && button(texts.followThread, true)}
         <IconButton path={ICONS.close} label={texts.closeThread} onClick={onClose} />
       </div>
       {error && (

@@ -16,10 +16,11 @@ use crate::contacts::consent::RecordOwner;
 use crate::error::CommandError;
 use crate::feeds::apply::followers;
 use crate::groups::apply::members::remove_request;
-use crate::groups::apply::open_group::{Author, OpenGroup};
+use crate::groups::apply::open_group::OpenGroup;
 use crate::groups::apply::{grants, invitations};
 use crate::ids::{ConversationId, UserId};
 use crate::keys::{ConversationKeys, SlotKeys, UserKeys};
+use crate::timeline::apply::writer::Writer;
 use crate::view::View;
 
 impl Apply for EraseConsentRecords {
@@ -75,7 +76,7 @@ fn erase_in_group(
     if has_ended {
         let users = std::slice::from_ref(outsider);
         // This also saves `head`. So the code below saves it only after its own change.
-        invitations::end(view, cx, &keys, &mut head, Author::User(erased), users);
+        invitations::end(view, cx, &keys, &mut head, &Writer::harmless(erased), users);
     }
 
     // The erased user's own departure and request go. Other departures only lose them as an

@@ -21,7 +21,8 @@ use crate::read;
 use crate::records::{AuthorRecord, ConversationInfo, MessageRecord};
 use crate::text::Text;
 use crate::tiers::apply as offloading;
-use crate::timeline::apply::entries::{NewEntry, append};
+use crate::timeline::apply::entries::append;
+use crate::timeline::apply::writer::Writer;
 use crate::timeline::system_message;
 use crate::view::View;
 
@@ -148,8 +149,7 @@ fn erase_from_info(
     if conversation.is_group() && head.member_count > 0 {
         // The names of the attributes are texts of the user, too, so the entry omits them.
         change.attributes.clear();
-        let entry =
-            NewEntry::system_message(user.clone(), |user| system_message::updated(user, &change));
+        let entry = Writer::harmless(user).entry(|user| system_message::updated(user, &change));
         let message = append(view, cx, &keys, &mut head, entry);
         cx.save(view, &keys.head(), &head);
         cx.report_stored(conversation.clone(), head.last_seq, message);

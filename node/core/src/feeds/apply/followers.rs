@@ -4,6 +4,7 @@
 //!
 //! Each change is an unlisted system message, whose delivery updates the followers' shards. Unlike in
 //! a group, a departure deletes the member's record at once: a former follower needs no earlier entry.
+//! A change by a user with a shadow block has no entry, so only the gateway updates that user's shard.
 //!
 //! The *head* is the conversation's summary record. *Unlisted* entries are left out of pages. The
 //! posts are in the author's shard, so this file can read the author's account and blocks. Comments
@@ -16,7 +17,7 @@ use bytes::Bytes;
 
 use crate::apply::{Apply, ApplyContext, count};
 use crate::command::ChangeFollowers;
-use crate::contacts::{BlockMode, RequestMessage};
+use crate::contacts::RequestMessage;
 use crate::error::CommandError;
 use crate::feeds::{ERASED_FOLLOWERS_MAX, FOLLOWERS_MAX, FollowersChange};
 use crate::groups::apply::large_groups;
@@ -34,7 +35,8 @@ use crate::records::{
 };
 use crate::reply::{ConversationSummary, GroupChanged};
 use crate::threads::apply::triggers as thread_triggers;
-use crate::timeline::apply::entries::{NewEntry, append};
+use crate::timeline::apply::entries::append;
+use crate::timeline::apply::writer::Writer;
 use crate::timeline::system_message;
 use crate::users::Account;
 use crate::version::ClusterVersion;
@@ -48,15 +50,22 @@ impl Apply for ChangeFollowers {
     ) -> Result<GroupChanged, CommandError> {
         let author = self.author;
         let mut posts = Posts::open(view, &author);
+        // Posts have no mutes, and what their author changes reaches no inbox.
+        let of_author = Writer::harmless(&author);
         let changed = match self.change {
             FollowersChange::Follow(user) => posts.follow(view, cx, user)?,
-            FollowersChange::Unfollow(user) => posts.remove(view, cx, &user, vec![user.clone()]),
+            FollowersChange::Unfollow(user) => {
+                // No block keeps a follower from leaving.
+                let writer = Writer::following(view, cx, &author, &user);
+                let writer = writer.unwrap_or_else(|_| Writer::harmless(&user));
+                posts.remove(view, cx, &writer, vec![user])
+            }
             FollowersChange::Approve(mut users) => {
                 users.retain(|user| posts.state(view, user) == FollowState::Requested);
-                posts.add(view, cx, &author, users)?
+                posts.add(view, cx, &of_author, users)?
             }
-            FollowersChange::Add(users) => posts.add(view, cx, &author, users)?,
-            FollowersChange::Remove(users) => posts.remove(view, cx, &author, users),
+            FollowersChange::Add(users) => posts.add(view, cx, &of_author, users)?,
+            FollowersChange::Remove(users) => posts.remove(view, cx, &of_author, users),
             FollowersChange::Rules {
                 join_rule,
                 large_group_threshold,
@@ -68,7 +77,7 @@ impl Apply for ChangeFollowers {
                     reply_permission,
                     ..SettingsChange::default()
                 };
-                posts.change_rules(view, cx, change);
+                posts.change_rules(view, cx, &of_author, change);
                 Vec::new()
             }
             FollowersChange::Account => {
@@ -80,7 +89,7 @@ impl Apply for ChangeFollowers {
                         thread_triggers::access_changed(view, cx, &posts.id, &mut posts.head, None);
                     }
                     let content = system_message::account_changed(&author);
-                    posts.announce(view, cx, &author, &content);
+                    posts.announce(view, cx, &of_author, &content);
                 }
                 Vec::new()
             }
@@ -135,7 +144,7 @@ pub(crate) fn erase(
     } else {
         vec![erased.clone()]
     };
-    Posts::open(view, author).remove(view, cx, erased, users.clone());
+    Posts::open(view, author).remove(view, cx, &Writer::harmless(erased), users.clone());
     // Rejections name the users, too, including those that a removal by the author has just stored.
     for user in &users {
         delete_join_record(view, &keys, user);
@@ -149,7 +158,7 @@ pub(crate) fn withdraw(
     author: &UserId,
     user: &UserId,
 ) {
-    Posts::open(view, author).remove(view, cx, user, vec![user.clone()]);
+    Posts::open(view, author).remove(view, cx, &Writer::harmless(user), vec![user.clone()]);
 }
 
 /// The conversation of an author. It is stored with its first entry.
@@ -187,15 +196,7 @@ impl<'a> Posts<'a> {
         if matches!(account, Account::Deleted { .. }) {
             return Err(CommandError::NotAMember);
         }
-        // The errors are from the view of `user`, the caller. Here the caller blocks the author.
-        if read::is_blocked_by(view, self.author, &user) {
-            return Err(CommandError::RecipientBlocked);
-        }
-        // A shadow block is one that the blocked user must not notice. So only the mode `Reject`
-        // returns an error.
-        if read::contact(view, self.author, &user).block_mode == Some(BlockMode::Reject) {
-            return Err(CommandError::BlockedByRecipient);
-        }
+        let writer = Writer::following(view, cx, self.author, &user)?;
         let keys = ConversationKeys::new(&self.id);
         let known = keys.join_requests().get(view, &user);
         let rejected_until = known.and_then(|known| known.rejected_until);
@@ -205,7 +206,7 @@ impl<'a> Posts<'a> {
 
         match self.head.rules.join_rule {
             JoinRule::Invite => Err(CommandError::NotAMember),
-            JoinRule::Public => self.add(view, cx, &user, vec![user.clone()]),
+            JoinRule::Public => self.add(view, cx, &writer, vec![user]),
             JoinRule::OnRequest if state == FollowState::Requested => Ok(Vec::new()),
             JoinRule::OnRequest => {
                 self.head.join_requests += 1;
@@ -216,8 +217,8 @@ impl<'a> Posts<'a> {
                 };
                 save_join_record(view, cx, &keys, &user, &record);
                 let content = system_message::join_requested(&user, &RequestMessage::default());
-                self.announce(view, cx, &user, &content);
-                if cx.cluster_version() >= ClusterVersion::V2 {
+                self.announce(view, cx, &writer, &content);
+                if cx.cluster_version() >= ClusterVersion::V2 && !writer.is_withheld() {
                     // This plans the notification about the request.
                     jobs::announce_waiting(view, cx, &self.id, self.head.last_seq);
                 }
@@ -231,7 +232,7 @@ impl<'a> Posts<'a> {
         &mut self,
         view: &mut impl View,
         cx: &mut ApplyContext<'_>,
-        actor: &UserId,
+        writer: &Writer,
         users: Vec<UserId>,
     ) -> Result<Vec<UserId>, CommandError> {
         let keys = ConversationKeys::new(&self.id);
@@ -250,12 +251,8 @@ impl<'a> Posts<'a> {
             cx.save(view, &keys.members().key(user), &record);
             remove_request(view, cx, &keys, &mut self.head, user);
         }
-        self.announce(
-            view,
-            cx,
-            actor,
-            &system_message::members_added(actor, &users),
-        );
+        let content = system_message::members_added(writer.user(), &users);
+        self.announce(view, cx, writer, &content);
         Ok(users)
     }
 
@@ -265,7 +262,7 @@ impl<'a> Posts<'a> {
         &mut self,
         view: &mut impl View,
         cx: &mut ApplyContext<'_>,
-        actor: &UserId,
+        writer: &Writer,
         users: Vec<UserId>,
     ) -> Vec<UserId> {
         let keys = ConversationKeys::new(&self.id);
@@ -284,15 +281,15 @@ impl<'a> Posts<'a> {
                     }
                 }
             }
-            if actor == self.author {
+            if writer.user() == self.author {
                 reject_joins(view, cx, &keys, &user, Some(cx.at.later(REJOIN_AFTER_MS)));
             }
             removed.push(user);
         }
         if !removed.is_empty() {
             // `None`: no new owner, because the author always owns the posts.
-            let content = system_message::members_removed(actor, &removed, None);
-            self.announce(view, cx, actor, &content);
+            let content = system_message::members_removed(writer.user(), &removed, None);
+            self.announce(view, cx, writer, &content);
         }
         removed
     }
@@ -301,6 +298,7 @@ impl<'a> Posts<'a> {
         &mut self,
         view: &mut impl View,
         cx: &mut ApplyContext<'_>,
+        writer: &Writer,
         change: SettingsChange,
     ) {
         // Posts have rules, but no name or profile. These only fill the parameters.
@@ -314,8 +312,12 @@ impl<'a> Posts<'a> {
             thread_triggers::access_changed(view, cx, &self.id, &mut self.head, None);
         }
         change.apply_to(&mut name, &mut profile, &mut self.head.rules);
-        let author = self.author;
-        self.announce(view, cx, author, &system_message::updated(author, &change));
+        self.announce(
+            view,
+            cx,
+            writer,
+            &system_message::updated(self.author, &change),
+        );
     }
 
     /// Appends the system message about a change, and saves the head.
@@ -323,16 +325,24 @@ impl<'a> Posts<'a> {
         &mut self,
         view: &mut impl View,
         cx: &mut ApplyContext<'_>,
-        actor: &UserId,
+        writer: &Writer,
         content: &Bytes,
     ) {
         let keys = ConversationKeys::new(&self.id);
+        if writer.is_withheld() {
+            if view.get(&keys.info()).is_none() {
+                create(view, cx, &keys, self.author, cx.at);
+            }
+            // The follower's shard takes only a state with a newer version.
+            self.head.last_message_id = cx.version();
+            return cx.save(view, &keys.head(), &self.head);
+        }
+
         // An author with many followers is *large*, and their posts are not delivered. A group must
         // deliver its last change of size before the next one. The deliveries of posts depend only
         // on the present size, so `u64::MAX` skips that wait.
         let size = large_groups::resize(&mut self.head, Seq(u64::MAX));
-        let entry =
-            NewEntry::system_message(actor.clone(), |_| system_message::with_size(content, size));
+        let entry = writer.entry(|_| system_message::with_size(content, size));
         let message = append(view, cx, &keys, &mut self.head, entry);
         if self.head.last_seq == Seq(1) {
             create(view, cx, &keys, self.author, message.at);

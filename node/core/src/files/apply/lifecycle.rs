@@ -29,6 +29,7 @@ use crate::files::{
 use crate::ids::{TimestampMs, UserId};
 use crate::keys::{Key, SlotKeys};
 use crate::records::{FileRecord, FileState, ReferenceRecord};
+use crate::version::ClusterVersion;
 use crate::view::View;
 
 /// The maximum number of references of a purged file that one command removes.
@@ -211,8 +212,10 @@ impl OpenFile {
             return Err(not_found);
         }
 
-        // The name is fixed with the first use. Until then, only the uploader replaces one.
-        if !was_used && !name.is_empty() && (is_uploader || info.name.is_empty()) {
+        // The first name stays, because a message may show it before its use is reported here. In
+        // cluster version 1, the uploader may replace it until then.
+        let may_replace = is_uploader && cx.cluster_version() < ClusterVersion::V2;
+        if !was_used && !name.is_empty() && (info.name.is_empty() || may_replace) {
             info.name = name;
         }
 

@@ -17,7 +17,7 @@ use crate::files::{CONTENT_FILES_MAX, FileTimer, FileUse, Holder, MediaId, named
 use crate::groups::settings::AvatarUrl;
 use crate::ids::{ClientMessageId, ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, SlotKeys};
-use crate::moderation::reports::{ProfileCopy, ReportId};
+use crate::moderation::reports::{OriginalCopy, ProfileCopy, ReportId};
 use crate::read::file_audience;
 use crate::records::{MessageRecord, ReportRecord, ReportedMessageRecord, ScheduledRecord};
 use crate::view::View;
@@ -180,6 +180,39 @@ pub(crate) fn set_reported_avatar(
         // No message has the position 0, so it stands for the profile.
         let record = FileUse::Report(id.number, Seq(0));
         set(view, cx, &report.subject.holder(), (file, record), is_used);
+    }
+}
+
+/// The same for the avatar in a report's copy of a group.
+pub(crate) fn set_reported_group(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    (id, report): (ReportId, &ReportRecord),
+    is_used: bool,
+) {
+    let avatar = report.group.as_ref().map(|group| &group.profile.avatar_url);
+    if let Some(file) = avatar.and_then(|url| MediaId::parse(url.as_str())) {
+        let record = FileUse::Report(id.number, Seq(0));
+        set(view, cx, &report.subject.holder(), (file, record), is_used);
+    }
+}
+
+/// Stores or removes the uses of an original's copy in a report. `seq` is that of its repost.
+pub(crate) fn set_reported_original(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    (id, holder): (ReportId, &Holder),
+    (seq, original): (Seq, &OriginalCopy),
+    is_used: bool,
+) {
+    for file in files_of(&original.content) {
+        set(
+            view,
+            cx,
+            holder,
+            (file, FileUse::Report(id.number, seq)),
+            is_used,
+        );
     }
 }
 

@@ -11,18 +11,19 @@
 
 use super::invitations::{self, Invitees};
 use super::members::{distinct, remove_departed, within_limit};
-use super::open_group::{Author, OpenGroup, changed, save_role};
+use super::open_group::{OpenGroup, changed, save_role};
 use super::{grants, large_groups};
 use crate::apply::{Apply, ApplyContext, MEMBERS_CHANGED_MAX, count};
 use crate::command::{ChangeGroup, CreateGroup};
+use crate::contacts::consent::Who;
 use crate::erasure::apply::text_authors;
 use crate::error::CommandError;
 use crate::files::Holder;
 use crate::files::apply::uses as file_uses;
 use crate::groups::permissions::{Action, allows};
 use crate::groups::settings::{
-    ATTRIBUTES_BYTES_MAX, AvatarUrl, GroupChange, HistoryVisibility, Profile, Role, SettingsChange,
-    attributes_bytes,
+    ATTRIBUTES_BYTES_MAX, AvatarUrl, GroupChange, GroupPermission, HistoryVisibility, Profile,
+    Role, SettingsChange, attributes_bytes,
 };
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
@@ -34,8 +35,9 @@ use crate::records::{
 };
 use crate::reply::{ConversationSummary, GroupChanged, GroupCreated};
 use crate::threads::apply::triggers as thread_triggers;
-use crate::timeline::apply::entries::{NewEntry, append, current_member};
+use crate::timeline::apply::entries::{append, current_member};
 use crate::timeline::apply::trim_timers;
+use crate::timeline::apply::writer::Writer;
 use crate::timeline::system_message;
 use crate::view::View;
 
@@ -69,6 +71,7 @@ impl Apply for CreateGroup {
             return Ok(created_before(view, &conversation, info, &creator, members));
         }
 
+        let writer = Writer::managing(view, cx, &conversation, &creator)?;
         members.push(creator.clone());
         let mut members = distinct(members);
         within_limit(count(members.len()), MEMBERS_CHANGED_MAX)?;
@@ -95,7 +98,7 @@ impl Apply for CreateGroup {
         // All checks have passed. The writes begin here.
         // `size` is set if the group begins as a large one. `Seq(0)`: no entry is delivered yet.
         let size = large_groups::resize(&mut head, Seq(0));
-        let entry = NewEntry::system_message(creator.clone(), |creator| {
+        let entry = writer.entry(|creator| {
             system_message::with_size(
                 &system_message::created(creator, &info.name, members.iter()),
                 size,
@@ -116,7 +119,7 @@ impl Apply for CreateGroup {
         let mut summary = ConversationSummary::new(&conversation, info, &head);
         cx.report_stored(conversation, head.last_seq, message);
         Ok(GroupCreated {
-            invited: invitees.invite(view, cx, &creator, &mut summary),
+            invited: invitees.invite(view, cx, &writer, &mut summary),
             summary,
             existed: false,
         })
@@ -181,6 +184,9 @@ impl Apply for ChangeGroup {
             change,
         } = self;
         let group = match OpenGroup::open(view, &conversation, &actor) {
+            Err(CommandError::NotAGroup) if conversation.is_direct() => {
+                return switch_threads(view, cx, conversation, actor, change);
+            }
             Err(CommandError::NotAMember) if change == GroupChange::Delete => {
                 return was_deleted_by(view, &conversation, &actor);
             }
@@ -199,6 +205,34 @@ impl Apply for ChangeGroup {
     }
 }
 
+/// Turns the threads of a direct conversation on or off. That is its only setting, and each of its users
+/// may change it.
+fn switch_threads(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    direct: ConversationId,
+    actor: UserId,
+    change: GroupChange,
+) -> Result<GroupChanged, CommandError> {
+    let switches = [GroupPermission::Everyone, GroupPermission::Nobody].map(|who| SettingsChange {
+        reply_permission: Some(who),
+        ..SettingsChange::default()
+    });
+    let change = match change {
+        GroupChange::Settings(change) if switches.contains(&change) => change,
+        _ => return Err(CommandError::NotAGroup),
+    };
+    let mut group = OpenGroup::find(view, &direct)?;
+    // The entry reaches the other user like a message, but cannot be the first one.
+    let keys = ConversationKeys::new(&direct);
+    let send = Writer::sending(view, cx.at, (&direct, &keys), &actor, Some(Who::Nobody))?;
+    if send.writer.is_withheld() {
+        return Ok(group.unchanged(&direct));
+    }
+    group.actor_role = Role::Admin;
+    settings(view, cx, direct, group, actor, change)
+}
+
 /// Changes the group's name, profile or rules, and all that depends on them.
 pub(crate) fn settings(
     view: &mut impl View,
@@ -209,12 +243,13 @@ pub(crate) fn settings(
     change: SettingsChange,
 ) -> Result<GroupChanged, CommandError> {
     group.allows(Action::ChangeSettings)?;
-    let (info, head) = (&mut group.info, &mut group.head);
-    let change = change.differing(&info.name, &info.profile, head.rules);
+    let change = change.differing(&group.info.name, &group.info.profile, group.head.rules);
     if change == SettingsChange::default() {
         return Ok(group.unchanged(&conversation));
     }
+    let writer = group.manager(view, cx, (&conversation, &actor))?;
 
+    let (info, head) = (&mut group.info, &mut group.head);
     let could_add = allows(Role::Member, Action::Add, head.rules);
     let old_avatar = info.profile.avatar_url.clone();
     let old_terms = public_group_terms(info, head);
@@ -240,13 +275,12 @@ pub(crate) fn settings(
     // Ordinary members lose the right to add users, so the invitations that they have made end.
     if could_add && !allows(Role::Member, Action::Add, head.rules) {
         let ended = grants::end_without_right(view, cx, &keys, head);
-        invitations::end(view, cx, &keys, head, Author::User(&actor), &ended);
+        invitations::end(view, cx, &keys, head, &Writer::harmless(&actor), &ended);
     }
 
     // The threshold may have changed. The system message then also announces the new size.
     let size = group.resize();
-    let author = group.author(&actor);
-    let entry = author
+    let entry = writer
         .entry(|actor| system_message::with_size(&system_message::updated(actor, &change), size));
     let message = append(view, cx, &keys, &mut group.head, entry);
     Ok(changed(view, cx, conversation, group, Vec::new(), message))
@@ -293,6 +327,7 @@ fn change_role(
     if user == actor {
         return Err(CommandError::OwnerRequired);
     }
+    let writer = group.manager(view, cx, (&conversation, &actor))?;
 
     // The group has exactly one owner, so the old one becomes an admin.
     if role == Role::Owner {
@@ -303,13 +338,10 @@ fn change_role(
     if role == Role::Member {
         // A former admin may have invitations or an invite code that a member could not make.
         let ended = grants::end_without_right(view, cx, &keys, &group.head);
-        let author = Author::User(&actor);
-        invitations::end(view, cx, &keys, &mut group.head, author, &ended);
+        invitations::end(view, cx, &keys, &mut group.head, &writer, &ended);
     }
 
-    let entry = NewEntry::system_message(actor, |actor| {
-        system_message::role_changed(actor, &user, role)
-    });
+    let entry = writer.entry(|actor| system_message::role_changed(actor, &user, role));
     let message = append(view, cx, &keys, &mut group.head, entry);
     Ok(changed(view, cx, conversation, group, vec![user], message))
 }
@@ -367,13 +399,13 @@ pub(crate) fn mute(
     if muted == Some(until) {
         return Ok(group.unchanged(&conversation));
     }
+    let writer = group.manager(view, cx, (&conversation, &actor))?;
 
     match record {
         Some(record) => cx.save(view, &key, &record),
         None => view.delete(&key),
     }
-    let author = group.author(&actor);
-    let entry = author.entry(|actor| system_message::muted(actor, &user, until));
+    let entry = writer.entry(|actor| system_message::muted(actor, &user, until));
     let message = append(view, cx, &keys, &mut group.head, entry);
     Ok(changed(view, cx, conversation, group, vec![user], message))
 }
@@ -425,9 +457,9 @@ pub(crate) fn delete_group(
     remove_departed(view, &keys, group.delivered_through, &members);
 
     let invited = invitations::pending(view, &conversation);
-    let author = group.author(&actor);
-    invitations::end(view, cx, &keys, &mut group.head, author, &invited);
-    let entry = author.entry(system_message::deleted);
+    let writer = group.remover(&actor);
+    invitations::end(view, cx, &keys, &mut group.head, &writer, &invited);
+    let entry = writer.entry(system_message::deleted);
     let message = append(view, cx, &keys, &mut group.head, entry);
 
     let left_seq = group.head.last_seq;

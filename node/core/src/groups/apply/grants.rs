@@ -13,7 +13,7 @@
 //! to [`invitations::end`].
 
 use super::invitations;
-use super::open_group::{Author, OpenGroup};
+use super::open_group::OpenGroup;
 use crate::apply::{Apply, ApplyContext};
 use crate::command::EndGrants;
 use crate::contacts::consent::INVITATIONS_MAX;
@@ -23,6 +23,7 @@ use crate::ids::UserId;
 use crate::keys::ConversationKeys;
 use crate::records::{ConversationHead, InvitationRecord};
 use crate::timeline::apply::entries::current_member;
+use crate::timeline::apply::writer::Writer;
 use crate::view::View;
 
 /// Whether a moderator has removed a user from the group, or banned them from the room. Neither the
@@ -140,8 +141,8 @@ impl Apply for EndGrants {
             cx.save(view, &keys.departures().key(invitee), &departure);
         }
         // The grantor did not act, so the system message shows no actor.
-        let author = Author::Cluster(&self.grantor);
-        invitations::end(view, cx, &keys, &mut head, author, &ended);
+        let writer = Writer::cluster(&self.grantor);
+        invitations::end(view, cx, &keys, &mut head, &writer, &ended);
         Ok(())
     }
 }

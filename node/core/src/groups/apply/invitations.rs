@@ -16,12 +16,12 @@
 //! member has an invitation or a departure record; an invitation reaches its user once, and a
 //! member invites a user who does not join at most once a week.
 
-use super::open_group::{Author, OpenGroup};
+use super::open_group::OpenGroup;
 use crate::apply::{Apply, ApplyContext, count};
 use crate::command::{DeclineInvitation, SetInviteCode};
 use crate::contacts::consent::{
-    Admission, Consent, INVITATIONS_MAX, InvitationChange, RECENT_INVITERS_MAX, is_recent,
-    repeat_period_end,
+    Admission, Consent, INVITATION_TTL_MS, INVITATIONS_MAX, InvitationChange, RECENT_INVITERS_MAX,
+    is_recent, repeat_period_end,
 };
 use crate::error::CommandError;
 use crate::groups::permissions::Action;
@@ -33,8 +33,10 @@ use crate::records::{
 };
 use crate::reply::ConversationSummary;
 use crate::timeline::apply::entries::append;
+use crate::timeline::apply::writer::Writer;
 use crate::timeline::system_message;
 use crate::users::credential::Credential;
+use crate::version::ClusterVersion;
 use crate::view::View;
 
 /// The users whom a member may only invite.
@@ -205,7 +207,7 @@ impl Invitees {
         self,
         view: &mut impl View,
         cx: &mut ApplyContext<'_>,
-        actor: &UserId,
+        writer: &Writer,
         summary: &mut ConversationSummary,
     ) -> Vec<UserId> {
         let keys = ConversationKeys::new(&summary.conversation);
@@ -224,13 +226,17 @@ impl Invitees {
             cx,
             &keys,
             &mut head,
-            Author::User(actor),
+            writer,
             (InvitationChange::Begin, &users),
         );
         for new in self.new {
             let record = new.record(head.last_seq);
             cx.save(view, &keys.invitations().key(&new.user), &record);
             cx.save(view, &keys.departures().key(&new.user), &new.departure);
+            if cx.cluster_version() >= ClusterVersion::V2 {
+                let ends_at = new.inviter.at.later(INVITATION_TTL_MS);
+                cx.set_job(view, &keys.expiring_join(ends_at, &new.user));
+            }
         }
         summary.last_seq = head.last_seq;
         self.all
@@ -263,7 +269,7 @@ pub(crate) fn end(
     cx: &mut ApplyContext<'_>,
     keys: &ConversationKeys<'_>,
     head: &mut ConversationHead,
-    author: Author<'_>,
+    writer: &Writer,
     users: &[UserId],
 ) {
     if users.is_empty() {
@@ -272,7 +278,32 @@ pub(crate) fn end(
     for user in users {
         view.delete(&keys.invitations().key(user));
     }
-    announce(view, cx, keys, head, author, (InvitationChange::End, users));
+    announce(view, cx, keys, head, writer, (InvitationChange::End, users));
+}
+
+/// Ends a user's invitation if it has expired at `at`. A later inviter has set a later timer.
+pub(super) fn expire(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    user: &UserId,
+    at: TimestampMs,
+) {
+    if cx.cluster_version() >= ClusterVersion::V2
+        && let Some(invitation) = keys.invitations().get(view, user)
+        && invitation.last().at.later(INVITATION_TTL_MS) <= at
+        && let Some(mut head) = keys.head().get(view)
+    {
+        let writer = Writer::cluster(&invitation.last().user);
+        end(
+            view,
+            cx,
+            keys,
+            &mut head,
+            &writer,
+            std::slice::from_ref(user),
+        );
+    }
 }
 
 /// Declines an invitation. Afterwards members can only invite the user, as after leaving.
@@ -294,7 +325,7 @@ pub(crate) fn decline(
         cx,
         &keys,
         &mut group.head,
-        Author::User(user),
+        &Writer::harmless(user),
         std::slice::from_ref(user),
     );
     Ok(group)
@@ -317,10 +348,10 @@ fn announce(
     cx: &mut ApplyContext<'_>,
     keys: &ConversationKeys<'_>,
     head: &mut ConversationHead,
-    author: Author<'_>,
+    writer: &Writer,
     (change, users): (InvitationChange, &[UserId]),
 ) {
-    let entry = author.entry(|actor| system_message::invitations_changed(actor, change, users));
+    let entry = writer.entry(|actor| system_message::invitations_changed(actor, change, users));
     let message = append(view, cx, keys, head, entry);
     cx.save(view, &keys.head(), head);
     cx.report_stored(keys.conversation(), head.last_seq, message);
@@ -357,6 +388,8 @@ impl Apply for SetInviteCode {
         if self.invite_code.is_empty() {
             view.delete(&key);
         } else {
+            // A code lets users in, as an addition does.
+            group.manager(view, cx, (&self.conversation, &self.actor))?;
             let record = InviteCodeRecord {
                 code: self.invite_code,
                 creator: self.actor,

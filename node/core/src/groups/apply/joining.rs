@@ -28,7 +28,8 @@ use crate::read;
 use crate::records::{ConversationHead, JoinRecord};
 use crate::reply::{ConversationSummary, GroupChanged};
 use crate::threads::apply::replies::Thread;
-use crate::timeline::apply::entries::{NewEntry, append, current_member};
+use crate::timeline::apply::entries::{append, current_member};
+use crate::timeline::apply::writer::Writer;
 use crate::timeline::system_message;
 use crate::view::View;
 
@@ -58,8 +59,8 @@ impl Apply for JoinGroup {
 
         // An invited user joins whatever the group's rule is.
         if read::offer(view, &conversation, &user).is_some() {
-            let members = vec![user.clone()];
-            return add_users(view, cx, conversation, group, user, members).map(Some);
+            let writer = Writer::managing(view, cx, &conversation, &user)?;
+            return add_users(view, cx, conversation, group, &writer, vec![user]).map(Some);
         }
         if current_member(view, &keys, &group.head, &user).is_ok() {
             return if conversation.is_group() {
@@ -89,16 +90,16 @@ impl Apply for JoinGroup {
             return Err(CommandError::JoinRequestRejected { until });
         }
 
+        let writer = Writer::managing(view, cx, &conversation, &user)?;
         // `Invite` has returned above, so that an outsider learns of no rejection in a closed
         // group.
         match join_rule {
             JoinRule::Invite => Err(CommandError::NotAMember),
             JoinRule::Public => {
-                let members = vec![user.clone()];
-                add_users(view, cx, conversation, group, user, members).map(Some)
+                add_users(view, cx, conversation, group, &writer, vec![user]).map(Some)
             }
             JoinRule::OnRequest => {
-                request(view, cx, conversation, group.head, user, message);
+                request(view, cx, conversation, group.head, &writer, message);
                 Ok(None)
             }
         }
@@ -111,24 +112,22 @@ fn request(
     cx: &mut ApplyContext<'_>,
     conversation: ConversationId,
     mut head: ConversationHead,
-    user: UserId,
+    writer: &Writer,
     request_message: RequestMessage,
 ) {
-    let keys = ConversationKeys::new(&conversation);
-    let known = keys.join_requests().get(view, &user);
+    let (keys, user) = (ConversationKeys::new(&conversation), writer.user());
+    let known = keys.join_requests().get(view, user);
     if known.is_some_and(|known| known.rejected_until.is_none()) {
         return;
     }
     head.join_requests += 1;
-    let entry = NewEntry::system_message(user.clone(), |user| {
-        system_message::join_requested(user, &request_message)
-    });
+    let entry = writer.entry(|user| system_message::join_requested(user, &request_message));
     let record = JoinRecord {
         at: cx.at,
         request_message,
         rejected_until: None,
     };
-    save_join_record(view, cx, &keys, &user, &record);
+    save_join_record(view, cx, &keys, user, &record);
     let message = append(view, cx, &keys, &mut head, entry);
     cx.save(view, &keys.head(), &head);
     jobs::announce_waiting(view, cx, &conversation, head.last_seq);
@@ -147,7 +146,7 @@ fn keep_departure(
     cx.save(view, &keys.departures().key(user), &departure);
 }
 
-/// Ends the request or the rejection that expires at this time, if it still exists.
+/// Ends the invitation, the request or the rejection that expires at this time, if it still exists.
 pub(crate) fn expire(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -157,6 +156,7 @@ pub(crate) fn expire(
 ) {
     let keys = ConversationKeys::new(of);
     view.delete(&keys.expiring_join(at, &user));
+    invitations::expire(view, cx, &keys, &user, at);
     let record = keys.join_requests().get(view, &user);
     // A record with another time has replaced the one for which this timer was set.
     let Some(record) = record.filter(|record| record.expires_at() == at) else {

@@ -73,7 +73,7 @@ pub(crate) fn index(
     add(view, cx, &keys.timeline_only().key(block), seq);
     let sent = keys.timeline_only_sent(&message.sender).key(block);
     add(view, cx, &sent, seq);
-    let mentions = Mentions::of(&message.content);
+    let mentions = Mentions::of_message(message);
     // Push notifications usually begin with the delivery to an inbox. This message has none, so a
     // job must tell the members.
     jobs::announce_message(view, cx, keys, head, (message, &mentions));
@@ -160,7 +160,7 @@ pub(crate) fn trim(
     let mut unname = |user: Option<&UserId>| {
         remove(view, cx, &keys.timeline_only_mentions(user).key(block), seq);
     };
-    match Mentions::of(&message.content) {
+    match Mentions::of_message(message) {
         Mentions::Nobody => {}
         Mentions::Users(users) => users.iter().for_each(|user| unname(Some(user))),
         Mentions::Everyone => unname(None),

@@ -38,7 +38,8 @@ use crate::records::{
 use crate::reply::{ConversationSummary, GroupChanged};
 use crate::threads::apply::replies::Thread;
 use crate::threads::apply::triggers as thread_triggers;
-use crate::timeline::apply::entries::{NewEntry, append, current_member};
+use crate::timeline::apply::entries::{append, current_member};
+use crate::timeline::apply::writer::Writer;
 use crate::timeline::system_message;
 use crate::version::ClusterVersion;
 use crate::view::View;
@@ -100,6 +101,7 @@ impl Apply for AddMembers {
         let group = OpenGroup::open(view, &self.conversation, &self.actor)?;
         group.allows(Action::Add)?;
         let (mut members, by) = (self.members, (&self.conversation, &self.actor));
+        let writer = group.manager(view, cx, by)?;
         // Bringing back a removed user needs a further right, so that not every member can undo a
         // removal.
         if group.allows(Action::AddRemoved).is_err() {
@@ -111,15 +113,8 @@ impl Apply for AddMembers {
         }
         // Users whose consent is missing leave `members`, and get an invitation afterwards.
         let invitees = Invitees::take_from(&mut members, view, by, self.consent.as_ref(), cx.at)?;
-        let mut reply = add_users(
-            view,
-            cx,
-            self.conversation,
-            group,
-            self.actor.clone(),
-            members,
-        )?;
-        reply.invited = invitees.invite(view, cx, &self.actor, &mut reply.summary);
+        let mut reply = add_users(view, cx, self.conversation, group, &writer, members)?;
+        reply.invited = invitees.invite(view, cx, &writer, &mut reply.summary);
         Ok(reply)
     }
 }
@@ -130,7 +125,7 @@ pub(crate) fn add_users(
     cx: &mut ApplyContext<'_>,
     conversation: ConversationId,
     mut group: OpenGroup,
-    actor: UserId,
+    writer: &Writer,
     members: Vec<UserId>,
 ) -> Result<GroupChanged, CommandError> {
     let keys = ConversationKeys::new(&conversation);
@@ -178,7 +173,7 @@ pub(crate) fn add_users(
     // New members of a large group are told its size. When a group becomes large, all members are.
     let size = group.resize();
     let size = size.or(group.head.is_large.then_some(GroupSize::Large));
-    let entry = NewEntry::system_message(actor, |actor| {
+    let entry = writer.entry(|actor| {
         system_message::with_size(&system_message::members_added(actor, &added), size)
     });
     let message = append(view, cx, &keys, &mut group.head, entry);
@@ -240,7 +235,7 @@ pub(crate) fn remove_users(
     (users, banned_until): (Vec<UserId>, Option<TimestampMs>),
 ) -> Result<GroupChanged, CommandError> {
     let keys = ConversationKeys::new(&conversation);
-    let author = group.author(actor);
+    let writer = group.remover(actor);
     // `is_moderation`: the application's moderators act, who are no members of the group.
     let acting_user = (!group.is_moderation).then_some(actor);
     let is_ban = banned_until.is_some();
@@ -256,7 +251,7 @@ pub(crate) fn remove_users(
     // No user leaves, so the timeline gets no system message about a removal.
     if removed.is_empty() && visitors.is_empty() {
         keep_out(view, cx, &keys, &mut group.head, departed, banned_until);
-        invitations::end(view, cx, &keys, &mut group.head, author, &uninvited);
+        invitations::end(view, cx, &keys, &mut group.head, &writer, &uninvited);
         return Ok(GroupChanged {
             changed: uninvited,
             ..group.unchanged(&conversation)
@@ -287,11 +282,11 @@ pub(crate) fn remove_users(
         0 => invitations::pending(view, &conversation),
         _ => uninvited.clone(),
     });
-    invitations::end(view, cx, &keys, &mut group.head, author, &distinct(ended));
+    invitations::end(view, cx, &keys, &mut group.head, &writer, &distinct(ended));
 
     group.head.member_count = remaining;
     let size = group.resize();
-    let entry = author.entry(|actor| {
+    let entry = writer.entry(|actor| {
         let owner = new_owner.as_ref().map(|(user, _)| user);
         system_message::with_size(&system_message::members_removed(actor, &users, owner), size)
     });

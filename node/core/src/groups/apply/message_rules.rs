@@ -24,31 +24,41 @@ pub(crate) fn has_forbidden_mention(role: Role, rules: GroupRules, content: &[u8
     !allows(role, Action::MentionAll, rules) && Mentions::of(content) == Mentions::Everyone
 }
 
-/// Checks a new message against the rules, and begins its sender's pause. A rejected command must
-/// write nothing, so this must be the caller's last check. Reads nothing in a conversation without
-/// such rules.
+/// Checks a new message against the rules. Returns the sender's record if slow mode applies, for
+/// [`begin_pause`]. Reads nothing in a conversation without such rules.
 #[inline]
-pub(crate) fn admit_message(
-    view: &mut impl View,
-    cx: &mut ApplyContext<'_>,
+pub(crate) fn check_message(
+    view: &impl ReadView,
+    now: TimestampMs,
     keys: &ConversationKeys<'_>,
     head: &ConversationHead,
     sender: &UserId,
     content: &[u8],
-) -> Result<(), CommandError> {
+) -> Result<Option<ReaderRecord>, CommandError> {
     let rules = head.rules;
     if rules.slow_mode_s == 0 && rules.mention_all_permission == GroupPermission::Everyone {
-        return Ok(());
+        return Ok(None);
     }
     let role = current_member(view, keys, head, sender)?.role;
     if has_forbidden_mention(role, rules, content) {
         return Err(CommandError::InsufficientRole);
     }
-    if let Some(mut reader) = check_slow_mode(view, keys, rules, (sender, role), cx.at)? {
+    check_slow_mode(view, keys, rules, (sender, role), now)
+}
+
+/// Begins the pause after a message, if [`check_message`] has returned the sender's record.
+#[inline]
+pub(crate) fn begin_pause(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    sender: &UserId,
+    reader: Option<ReaderRecord>,
+) {
+    if let Some(mut reader) = reader {
         reader.last_sent_at = Some(cx.at);
         cx.save(view, &pause_key(keys, sender), &reader);
     }
-    Ok(())
 }
 
 /// The record with the sender's pause. For a thread it is that of the parent. Both are in the same

@@ -5,8 +5,6 @@
 //! *Open* means read into memory, as for a file. The *info* has a group's name and profile, and the
 //! *head* its rules and counters. A *large* group delivers no messages to inboxes.
 
-use bytes::Bytes;
-
 use super::large_groups;
 use crate::apply::ApplyContext;
 use crate::error::CommandError;
@@ -20,31 +18,9 @@ use crate::records::{
     ConversationHead, ConversationInfo, MemberRecord, MessageRecord, OwnerRecord,
 };
 use crate::reply::{ConversationSummary, GroupChanged};
-use crate::timeline::apply::entries::{NewEntry, current_member, delivered_through};
-use crate::timeline::system_message;
+use crate::timeline::apply::entries::{current_member, delivered_through};
+use crate::timeline::apply::writer::Writer;
 use crate::view::View;
-
-/// The author of a system message about a group.
-#[derive(Clone, Copy)]
-pub(crate) enum Author<'a> {
-    /// A user who made the change.
-    User(&'a UserId),
-    /// No user made the change. Each entry needs a sender, so this is a user whom it affects.
-    /// Clients do not see that sender.
-    Cluster(&'a UserId),
-}
-
-impl Author<'_> {
-    /// The system message with this content.
-    pub fn entry(self, content: impl FnOnce(&UserId) -> Bytes) -> NewEntry {
-        match self {
-            Author::User(user) => NewEntry::system_message(user.clone(), content),
-            Author::Cluster(user) => NewEntry::system_message(user.clone(), |user| {
-                system_message::without_actor(&content(user))
-            }),
-        }
-    }
-}
 
 /// A group, and the role of the member who wants to change it.
 pub(crate) struct OpenGroup {
@@ -96,12 +72,28 @@ impl OpenGroup {
         })
     }
 
-    /// The author of the system messages about the change.
-    pub fn author<'a>(&self, actor: &'a UserId) -> Author<'a> {
+    /// The writer of a change that adds something: a text, a rule, a role, a member.
+    ///
+    /// # Errors
+    /// [`CommandError::Muted`].
+    pub fn manager(
+        &self,
+        view: &impl View,
+        cx: &ApplyContext<'_>,
+        (group, actor): (&ConversationId, &UserId),
+    ) -> Result<Writer, CommandError> {
         if self.is_moderation {
-            Author::Cluster(actor)
+            return Ok(Writer::cluster(actor));
+        }
+        Writer::managing(view, cx, group, actor)
+    }
+
+    /// The writer of a change that ends memberships, which a muted member may make, too.
+    pub fn remover(&self, actor: &UserId) -> Writer {
+        if self.is_moderation {
+            Writer::cluster(actor)
         } else {
-            Author::User(actor)
+            Writer::harmless(actor)
         }
     }
 

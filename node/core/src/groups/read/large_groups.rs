@@ -78,13 +78,14 @@ pub fn delivery_info(
 ) -> DeliveryInfo {
     let mut info = DeliveryInfo::of(entry);
     info.feed = followers::feed_delivery(view, conversation, entry);
-    // Of all system messages of a thread, only a join gives its users a row. Their shards recognize
-    // it by this mention.
-    if !entry.countable
-        && conversation.is_thread()
-        && let AffectedUsers::Users(users) = system_message::affected_users(&entry.content)
-    {
-        info.mentions = Mentions::Users(users);
+    // Of all system messages of a thread, only a join and the mention in a post give their users a
+    // row. Their shards recognize these by this mention.
+    if !entry.countable && conversation.is_thread() {
+        if system_message::is_users_mentioned(&entry.content) {
+            info.mentions = Mentions::from(entry.reached_users().to_vec());
+        } else if let AffectedUsers::Users(users) = system_message::affected_users(&entry.content) {
+            info.mentions = Mentions::Users(users);
+        }
     }
     info
 }

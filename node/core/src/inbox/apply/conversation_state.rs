@@ -22,6 +22,7 @@ use crate::read;
 use crate::records::{ALL_TIMELINE_ONLY, ConversationRow, Draft, DraftRecord, InboxEntry};
 use crate::reply::ReadMarked;
 use crate::threads::apply::rows::plan_row;
+use crate::version::ClusterVersion;
 use crate::view::View;
 
 /// The maximum number of broadcasts that have a row of one user. Each conversation list reads them.
@@ -81,12 +82,7 @@ impl Apply for UpdateConversationState {
             .then(|| draft_key.get(view))
             .flatten();
 
-        // An empty draft, the default, asks for a deletion. So it equals an absent one.
-        let is_other = |new: &Draft| match &stored_draft {
-            Some(stored_draft) => stored_draft.draft != *new,
-            None => *new != Draft::default(),
-        };
-        let new_draft = change.draft.filter(is_other);
+        let new_draft = new_draft(change, stored_draft.as_ref());
 
         // A change without an effect appends no inbox entry.
         if row == before && new_draft.is_none() {
@@ -104,7 +100,10 @@ impl Apply for UpdateConversationState {
                 None
             }
             Some(draft) => {
-                let record = DraftRecord { at: cx.at, draft };
+                // The time is also the draft's version, so two changes in one millisecond must differ.
+                let before = stored_draft.filter(|_| cx.cluster_version() >= ClusterVersion::V2);
+                let at = before.map_or(cx.at, |before| cx.at.max(before.at.later(1)));
+                let record = DraftRecord { at, draft };
                 cx.save(view, &draft_key, &record);
                 Some(record)
             }
@@ -145,6 +144,17 @@ impl Apply for UpdateConversationState {
     }
 }
 
+/// The draft of a change, unless the stored one stays: it is equal, or the change does not know it.
+fn new_draft(change: ConversationStateChange, stored: Option<&DraftRecord>) -> Option<Draft> {
+    change.draft.filter(|new| match stored {
+        Some(stored) => {
+            stored.draft != *new && change.replaces_draft_at.is_none_or(|at| at == stored.at)
+        }
+        // An empty draft, the default, asks for a deletion. So it equals an absent one.
+        None => *new != Draft::default(),
+    })
+}
+
 /// Applies all parts of a change but the draft. The caller saves `row`.
 fn change_row(
     view: &mut impl View,
@@ -175,6 +185,7 @@ fn change_row(
     set(&mut row.preferences.pinned, change.pinned);
     set(&mut row.preferences.archived, change.archived);
     set(&mut row.preferences.marked_unread, change.marked_unread);
+    row.preferences.is_root_mentioned &= row.preferences.marked_unread;
     if let Some(notifications) = change.notifications {
         row.preferences.notifications = notifications;
     }
@@ -255,7 +266,7 @@ impl Apply for NotifyHidden {
                 conversation,
                 entries,
                 unread: state.row.unread,
-                mentions: state.row.mentions,
+                mentions: state.row.all_mentions(),
             });
         }
         Ok(state)

@@ -74,7 +74,7 @@ impl Apply for Deliver {
             let inbox_seq = entry.deliver(view, cx, &mut recipient);
 
             changes_feeds |= entry.changes_feed_of(&recipient);
-            let (unread, mentions) = (recipient.row.unread, recipient.row.mentions);
+            let (unread, mentions) = (recipient.row.unread, recipient.row.all_mentions());
             if cx.with_deliveries {
                 deliveries.push(Delivery {
                     user,
@@ -145,7 +145,7 @@ struct Recipient<'a> {
     membership: Membership,
     /// What the entry does to the user's invitation.
     invitation: Option<InvitationChange>,
-    /// The entry is a system message that adds the user to a thread.
+    /// The entry is a system message that makes the user a member or a guest of a thread.
     joins_thread: bool,
 }
 
@@ -277,8 +277,11 @@ impl IncomingEntry {
         if self.is_thread && was_outside {
             row.read_seq = row.read_seq.max(seq.previous());
         }
-        // A user joins by another user's entry only when a post mentions them.
-        row.preferences.marked_unread |= recipient.joins_thread && !self.record.sender_is_self;
+        // Such an entry of another user tells of a mention in a post.
+        if recipient.joins_thread && !self.record.sender_is_self {
+            row.preferences.marked_unread = true;
+            row.preferences.is_root_mentioned = true;
+        }
 
         // Most system messages do not move the row up.
         let begins = was_outside || recipient.joins_thread || self.info.contact_link.is_some();
@@ -472,7 +475,7 @@ impl Apply for DeliverRun {
                         user: user.clone(),
                         inbox_seq,
                         unread: row.unread,
-                        mentions: row.mentions,
+                        mentions: row.all_mentions(),
                     });
                 }
             }
@@ -557,11 +560,16 @@ impl DeliverRun {
 }
 
 /// Whether an entry of this sender may give a user a row of a thread. The thread's shard does not
-/// know of a deleted account, and any reader of public posts can mention a user who blocks them.
+/// know of a deleted account, nor of a block between two readers of posts or of a channel.
 fn accepts_row(view: &impl View, user: &UserId, thread: &ConversationId, sender: &UserId) -> bool {
-    let author = thread.parent_or_self().author();
-    let is_unwanted =
-        author.is_some_and(|author| author != *user) && is_blocked(view, user, sender);
+    let parent = thread.parent_or_self();
+    let is_among_strangers = || match parent.author() {
+        Some(author) => author != *user,
+        None => view
+            .get(&UserKeys::new(user).channels().key(&parent))
+            .is_some(),
+    };
+    let is_unwanted = is_blocked(view, user, sender) && is_among_strangers();
     !is_unwanted && !matches!(read::user(view, user).account, Account::Deleted { .. })
 }
 

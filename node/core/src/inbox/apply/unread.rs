@@ -57,7 +57,7 @@ pub(crate) fn clear_read_timeline_only(
 }
 
 /// Resets a user's state of a conversation that they leave. If they come back, they start afresh,
-/// but their hidden history stays hidden.
+/// but their hidden history stays hidden. A thread also stays muted, because a mention brings it back.
 pub(crate) fn leave(
     view: &mut impl View,
     keys: &UserKeys<'_>,
@@ -76,6 +76,10 @@ pub(crate) fn leave(
     clear_timeline_only(view, keys, conversation, row);
     row.preferences = ConversationPreferences {
         hidden_through: row.preferences.hidden_through,
+        notifications: row
+            .preferences
+            .notifications
+            .filter(|_| conversation.is_thread()),
         ..ConversationPreferences::default()
     };
 }

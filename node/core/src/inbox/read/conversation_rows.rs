@@ -8,7 +8,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use carillon_codec::{Decode, Encode};
 
@@ -49,19 +49,33 @@ pub enum RowFilter {
     #[codec(tag = 4)]
     Invitations,
     /// Conversations that changed after this inbox entry, including those that left the list, and
-    /// large groups with news.
+    /// large groups with news. The change of a thread is also one of its parent.
     #[codec(tag = 5)]
     ChangedAfter(InboxSeq),
+    /// Listed threads, archived or not. This filter and the next two need cluster version 2.
+    #[codec(tag = 6)]
+    Threads,
+    /// [`Self::Inbox`] without threads.
+    #[codec(tag = 7)]
+    WithoutThreads,
+    /// Listed conversations with an unread mention.
+    #[codec(tag = 8)]
+    Mentions,
 }
 
 impl RowFilter {
-    fn includes(self, row: &ConversationRow, has_news: bool) -> bool {
+    fn includes(self, id: &ConversationId, row: &ConversationRow, has_news: bool) -> bool {
         match self {
             RowFilter::Inbox => row.is_listed() && !row.preferences.archived,
             RowFilter::Archived => row.is_listed() && row.preferences.archived,
             RowFilter::All => row.is_listed(),
             RowFilter::Invitations => row.is_invited,
             RowFilter::ChangedAfter(version) => row.version() > version || has_news,
+            RowFilter::Threads => row.is_listed() && id.is_thread(),
+            RowFilter::WithoutThreads => {
+                !id.is_thread() && RowFilter::Inbox.includes(id, row, false)
+            }
+            RowFilter::Mentions => row.is_listed() && row.all_mentions() > 0,
         }
     }
 }
@@ -88,6 +102,8 @@ pub struct RowsQuery<'a> {
 pub struct RowsPage {
     /// Pinned conversations first, then by last activity. Ties are ordered by id.
     pub rows: Vec<(ConversationId, ConversationState)>,
+    /// The number of unread replies in the threads of each conversation that has any.
+    pub unread_replies: BTreeMap<ConversationId, u32>,
     /// The cursor of the next page; none at the end.
     pub next: Option<RowCursor>,
     /// The number of unread messages in all conversations, not only on this page.
@@ -107,7 +123,7 @@ pub(crate) fn badge_of(row: &ConversationRow, level: NotificationLevel) -> u32 {
         NotificationLevel::All if !row.preferences.archived => {
             row.unread.max(u32::from(row.preferences.marked_unread))
         }
-        NotificationLevel::All | NotificationLevel::Mentions => row.mentions,
+        NotificationLevel::All | NotificationLevel::Mentions => row.all_mentions(),
     }
 }
 
@@ -216,6 +232,8 @@ pub fn page_of(
         (Reverse(cursor.pinned), Reverse(cursor.last_at), id)
     });
 
+    let changed_parents = sum_up_threads(rows, query.filter, &mut page.unread_replies);
+
     // First pass: sum up the totals of all rows, and keep the first `limit + 1` after the cursor.
     // The extra one shows that another page follows.
     let limit = query.limit;
@@ -232,7 +250,8 @@ pub fn page_of(
             page.badge += u64::from(badge_of(&row, level));
         }
 
-        if !query.filter.includes(&row, has_news) {
+        let has_news = has_news || (row.is_listed() && changed_parents.contains(conversation));
+        if !query.filter.includes(conversation, &row, has_news) {
             continue;
         }
         let sort_key = (
@@ -281,6 +300,26 @@ pub fn page_of(
 
     page.next.take_if(|_| !more);
     page
+}
+
+/// Adds the unread replies of each thread to its parent. Returns the parents of the threads that have
+/// changed, if the filter asks for changes.
+fn sum_up_threads(
+    rows: &UserRows,
+    filter: RowFilter,
+    unread_replies: &mut BTreeMap<ConversationId, u32>,
+) -> BTreeSet<ConversationId> {
+    let mut changed = BTreeSet::new();
+    for (thread, row) in rows.iter().filter(|(id, _)| id.is_thread()) {
+        if row.is_listed() && row.unread > 0 {
+            let sum = unread_replies.entry(thread.parent_or_self()).or_default();
+            *sum = sum.saturating_add(row.unread);
+        }
+        if matches!(filter, RowFilter::ChangedAfter(version) if row.version() > version) {
+            changed.insert(thread.parent_or_self());
+        }
+    }
+    changed
 }
 
 /// A user's complete state of a conversation; none before the first delivery.

@@ -16,6 +16,7 @@ use crate::ids::{ConversationId, UserId};
 use crate::keys::ConversationKeys;
 use crate::reply::GroupChanged;
 use crate::timeline::apply::entries::append;
+use crate::timeline::apply::writer::Writer;
 use crate::timeline::system_message;
 use crate::view::View;
 
@@ -91,8 +92,7 @@ fn replace_owner(
     save_role(view, cx, &keys, (&owner, former), Role::Admin);
     save_role(view, cx, &keys, (&user, member), Role::Owner);
     let entry = |user: &UserId, role: Role| {
-        let author = group.author(user);
-        author.entry(|user| system_message::role_changed(user, user, role))
+        Writer::cluster(user).entry(|user| system_message::role_changed(user, user, role))
     };
     let (first, second) = (entry(&owner, Role::Admin), entry(&user, Role::Owner));
     let message = append(view, cx, &keys, &mut group.head, first);

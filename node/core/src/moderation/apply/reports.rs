@@ -20,20 +20,23 @@
 use crate::apply::{Apply, ApplyContext, SideEffect, count};
 use crate::command::{CreateReport, EraseFromReport, ResolveReport};
 use crate::error::CommandError;
+use crate::files::Holder;
 use crate::files::apply::uses as file_uses;
+use crate::groups::apply::members::distinct;
 use crate::ids::{Seq, TimestampMs, UserId};
 use crate::jobs::timers::Timer;
 use crate::keys::{ConversationKeys, SlotKeys};
 use crate::moderation::reports::{
-    FILTER_STATEMENTS_MAX, FREE_COPIES_BYTES_MAX, ProfileCopy, REPORT_EDITS_BYTES_MAX,
-    RESOLVED_RETENTION_MS, ReportId, ReportState, ReportSubject, Reporter, Resolution,
-    STATEMENTS_MAX, Statement,
+    FILTER_STATEMENTS_MAX, FREE_COPIES_BYTES_MAX, GroupCopy, OriginalCopy, ProfileCopy,
+    REPORT_EDITS_BYTES_MAX, RESOLVED_RETENTION_MS, ReportId, ReportState, ReportSubject, Reporter,
+    Resolution, STATEMENTS_MAX, Statement,
 };
 use crate::read::{self, Reader};
 use crate::records::{
     MessageRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
 };
 use crate::tiers::apply as offloading;
+use crate::version::ClusterVersion;
 use crate::view::View;
 use crate::webhooks::apply::positions as webhooks;
 
@@ -55,15 +58,24 @@ impl Apply for CreateReport {
         }
 
         let messages = reported_messages(view, &subject, reporter, cx.at)?;
+        let has_group = reporter.is_some() && cx.cluster_version() >= ClusterVersion::V2;
+        let group = has_group.then(|| copy_group(view, &subject)).flatten();
         // A quote that does not fit begins a new report, because it may be the only evidence.
         let open = newest.filter(|(id, report)| {
             is_joinable(report, profile.as_ref())
+                && (group.is_none() || report.group == group)
                 && (reporter.is_some() || takes_quote(&*view, *id, &self.statement))
         });
         let copies = new_copies(view, open.as_ref().map(|(id, _)| *id), &subject, &messages);
+        // An original is copied together with its repost.
+        let mut originals = self.originals;
+        originals.retain(|(seq, _)| copies.iter().any(|(copied, _)| copied == seq));
 
         // Large copies cost a part of the reporter's budget. The node spends it, and sends this again.
-        let size_bytes: usize = copies.iter().map(|(_, copy)| content_bytes(copy)).sum();
+        let sizes = copies.iter().map(|(_, copy)| content_bytes(copy));
+        let size_bytes: usize = sizes
+            .chain(originals.iter().map(|(_, one)| one.content.len()))
+            .sum();
         if size_bytes > FREE_COPIES_BYTES_MAX && reporter.is_some_and(|one| !one.has_paid) {
             let size_bytes = count(size_bytes);
             return Err(CommandError::CopiesUnpaid { size_bytes });
@@ -77,26 +89,28 @@ impl Apply for CreateReport {
                     reason: self.statement.reason,
                     created_at: cx.at,
                     reporter_count: 0,
-                    senders: Vec::new(),
+                    senders: group
+                        .iter()
+                        .flat_map(|group| group.authors.clone())
+                        .collect(),
                     profile,
                     resolution: None,
+                    group,
                 };
                 let id = begin(view, cx, &report.subject, self.has_webhook);
                 file_uses::set_reported_avatar(view, cx, (id, &report), true);
+                file_uses::set_reported_group(view, cx, (id, &report), true);
                 (id, report)
             }
         };
 
-        for (_, message) in &messages {
-            if !report.senders.contains(&message.sender) {
-                report.senders.push(message.sender.clone());
+        let senders = messages.iter().map(|(_, message)| &message.sender);
+        for sender in senders.chain(originals.iter().map(|(_, original)| &original.sender)) {
+            if !report.senders.contains(sender) {
+                report.senders.push(sender.clone());
             }
         }
-        let holder = report.subject.holder();
-        for (seq, copy) in copies {
-            file_uses::set_reported_message(view, cx, (id, &holder), (seq, &copy), true);
-            cx.save(view, &keys.reported_messages(id.number).key(seq), &copy);
-        }
+        save_copies(view, cx, (id, &report.subject), copies, originals);
 
         if let Some(reporter) = reporter {
             let key = keys.reporters(id.number).key(&reporter.user);
@@ -113,6 +127,39 @@ impl Apply for CreateReport {
         add_statement(view, cx, id, &statement);
         save(view, cx, id, &report);
         Ok(())
+    }
+}
+
+/// Copies the name and the profile of a group, if they are the only evidence of a report.
+fn copy_group(view: &impl View, subject: &ReportSubject) -> Option<Box<GroupCopy>> {
+    let group = subject
+        .conversation()
+        .filter(|id| id.is_group() && subject.seqs().is_empty())?;
+    let keys = ConversationKeys::new(group);
+    let info = keys.info().get(view)?;
+    let authors = keys.authors().all();
+    // A text without a record is the creator's.
+    let mut authors = authors.select(view, usize::MAX, |entry| Some(entry.record().user));
+    authors.extend(info.creator);
+    Some(Box::new(GroupCopy {
+        name: info.name,
+        profile: info.profile,
+        authors: distinct(authors),
+    }))
+}
+
+/// Deletes the copies of those originals for which `is_meant` returns true.
+fn delete_originals(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    (id, holder): (ReportId, &Holder),
+    is_meant: impl Fn(&OriginalCopy) -> bool,
+) {
+    for (seq, original) in read::reported_originals(view, id) {
+        if is_meant(&original) {
+            file_uses::set_reported_original(view, cx, (id, holder), (seq, &original), false);
+            view.delete(&SlotKeys(id.slot).reported_originals(id.number).key(seq));
+        }
     }
 }
 
@@ -216,6 +263,29 @@ fn begin(
         cx.side_effect = Some(SideEffect::Reported { report });
     }
     report
+}
+
+/// Stores the copies of messages, and of the originals of reposts. Each one holds its files.
+fn save_copies(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    (id, subject): (ReportId, &ReportSubject),
+    copies: Vec<(Seq, ReportedMessageRecord)>,
+    originals: Vec<(Seq, OriginalCopy)>,
+) {
+    let (keys, holder) = (SlotKeys(subject.slot()), subject.holder());
+    for (seq, original) in originals {
+        // The first copy stays, because the author may have changed the original since.
+        let key = keys.reported_originals(id.number).key(seq);
+        if view.get(&key).is_none() {
+            file_uses::set_reported_original(view, cx, (id, &holder), (seq, &original), true);
+            cx.save(view, &key, &original);
+        }
+    }
+    for (seq, copy) in copies {
+        file_uses::set_reported_message(view, cx, (id, &holder), (seq, &copy), true);
+        cx.save(view, &keys.reported_messages(id.number).key(seq), &copy);
+    }
 }
 
 /// The copies to store, with their former contents. A copy of the open report changes only to get
@@ -357,7 +427,9 @@ pub(crate) fn delete(
             file_uses::set_reported_message(view, cx, (id, &holder), (seq, &copy), false);
             view.delete(&keys.reported_messages(number).key(seq));
         }
+        delete_originals(view, cx, (id, &holder), |_| true);
         file_uses::set_reported_avatar(view, cx, (id, &report), false);
+        file_uses::set_reported_group(view, cx, (id, &report), false);
         view.delete(&keys.reports_about(report.subject.fingerprint()).key(number));
     }
 
@@ -397,6 +469,16 @@ impl Apply for EraseFromReport {
                 texts.retain(|(seq, _)| !erased.contains(seq));
                 cx.save(view, &key, &stored);
             }
+        }
+
+        delete_originals(view, cx, (id, &holder), |original| original.sender == user);
+        if report
+            .group
+            .as_ref()
+            .is_some_and(|group| group.authors.contains(&user))
+        {
+            file_uses::set_reported_group(view, cx, (id, &report), false);
+            report.group = None;
         }
 
         view.delete(&keys.reporters(id.number).key(&user));

@@ -6,7 +6,9 @@
 
 use crate::ids::{MessageId, Seq, Slot, SlotRange, UserId};
 use crate::keys::SlotKeys;
-use crate::moderation::reports::{REPORT_MESSAGES_MAX, ReportId, ReportState, STATEMENTS_MAX};
+use crate::moderation::reports::{
+    OriginalCopy, REPORT_MESSAGES_MAX, ReportId, ReportState, STATEMENTS_MAX,
+};
 use crate::read::used_slots;
 use crate::records::{ReportRecord, ReportedMessageRecord, StatementRecord};
 use crate::view::ReadView;
@@ -95,4 +97,10 @@ pub(crate) fn has_data_of(
     let is_shown = report.subject.user() == Some(user) && (report.profile.is_some() || is_quoted());
     let reporters = SlotKeys(id.slot).reporters(id.number);
     is_shown || report.senders.contains(user) || reporters.get(view, user).is_some()
+}
+
+/// The copies of the originals of a report's reposts, by the position of the repost.
+pub fn reported_originals(view: &impl ReadView, id: ReportId) -> Vec<(Seq, OriginalCopy)> {
+    let originals = SlotKeys(id.slot).reported_originals(id.number);
+    originals.all().records(view, REPORT_MESSAGES_MAX)
 }

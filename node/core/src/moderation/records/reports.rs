@@ -8,7 +8,9 @@
 use carillon_codec::{Decode, Encode};
 
 use crate::ids::{RequestId, TimestampMs, UserId};
-use crate::moderation::reports::{ProfileCopy, ReportReason, ReportSubject, Resolution, Statement};
+use crate::moderation::reports::{
+    GroupCopy, ProfileCopy, ReportReason, ReportSubject, Resolution, Statement,
+};
 use crate::records::{EditRecord, MessageRecord};
 
 /// A report, without its statements and its copies of messages.
@@ -22,12 +24,14 @@ pub struct ReportRecord {
     pub created_at: TimestampMs,
     /// The number of users who have reported it.
     pub reporter_count: u32,
-    /// The senders of the copied messages, so that an erasure need not read the copies.
+    /// The authors of all copied messages and texts, so that an erasure need not read the copies.
     pub senders: Vec<UserId>,
     /// The profile of the reported user; none once that user is erased.
     pub profile: Option<ProfileCopy>,
     /// The decision; none while the report is open.
     pub resolution: Option<Resolution>,
+    /// The group, if a user has reported no message of it; none once an author of its texts is erased.
+    pub group: Option<Box<GroupCopy>>,
 }
 
 /// The copy of a reported message.

@@ -1,48 +1,55 @@
-//! Replies, the members of threads, and the summaries under their roots.
+//! Replies, and the summaries under their roots.
 //!
 //! A thread is a conversation of its own, under one message (its *root*) of another conversation (its
-//! *parent*). Each user who can read the root can read the thread. Only its members get the replies in
-//! their inboxes. A reply makes members of its sender and of the users whom it mentions, and the first
-//! reply also of the root's sender.
+//! *parent*). Each user who can read the root can read the thread. A reply makes its sender a
+//! [member](super::members), and the users whom it mentions members or guests. The first reply also adds
+//! the root's sender, and both users of a direct conversation.
 //!
 //! A *withheld* reply is from a sender with a shadow block: only that sender sees it, so it adds no
-//! other user. A *visitor* may read the thread, but is no member. The *head* has a conversation's
-//! last entry and its number of members. There, 0 members means that it has ended, so a thread
-//! counts one more.
+//! other user. The *head* has a conversation's last entry and its number of members. There, 0 members
+//! means that it has ended, so a thread counts one more.
 //!
 //! Invariants: a thread with a head has a [`ThreadRecord`] until it ends; `head.member_count` is one
-//! more than its members until then, and 0 afterwards; each member has a [`JoinedThread`]; the
-//! summary of a root that is not trimmed counts exactly the stored replies that are neither deleted
-//! nor withheld.
+//! more than its members until then, and 0 afterwards; the summary of a root that is not trimmed counts
+//! exactly the stored replies that are neither deleted nor withheld.
 
 use std::ops::ControlFlow;
 
-use crate::apply::{Apply, ApplyContext};
+use crate::apply::{Apply, ApplyContext, count};
 use crate::command::BeginThread;
 use crate::error::CommandError;
-use crate::groups::apply::open_group::Author;
-use crate::groups::permissions::Action;
-use crate::groups::settings::Role;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
 use crate::read::{Access, Reader};
 use crate::records::{
-    ConversationHead, ConversationInfo, ConversationKind, DepartureRecord, JoinedThread,
-    MemberRecord, MessageRecord, ThreadRecord, ThreadSummary,
+    ConversationHead, ConversationInfo, ConversationKind, MessageRecord, ThreadRecord,
+    ThreadSummary,
 };
-use crate::reply::GroupChanged;
+use crate::threads::REPLIERS_MAX;
 use crate::threads::read::inherited;
-use crate::threads::{REPLIERS_MAX, THREAD_MEMBERS_MAX};
 use crate::tiers::apply as offloading;
-use crate::timeline::apply::entries::{NewEntry, append, role_of};
+use crate::timeline::apply::entries::{NewEntry, append};
 use crate::timeline::apply::revisions::{annotations_of, revise};
+use crate::timeline::apply::writer::mentions_need_consent;
 use crate::timeline::delivery::Mentions;
-use crate::timeline::system_message;
 use crate::view::View;
 
 /// The maximum number of entries among which a deletion looks for the last repliers. It bounds the
 /// work of one command. Beyond it the summary may name too few repliers, but its count stays exact.
 const SCANNED_MAX: usize = 128;
+
+/// How a user comes into a thread.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Arrival {
+    /// As a member, also if the thread is full.
+    Addressed,
+    /// As a member, unless the thread is full.
+    Joining,
+    /// As a member, or as a guest if the thread is full.
+    Mentioned,
+    /// As a guest.
+    Guest,
+}
 
 /// A thread, which may have no entry yet.
 pub(crate) struct Thread {
@@ -151,23 +158,10 @@ impl Thread {
         (head, record): (&mut ConversationHead, ThreadRecord),
         entry: NewEntry,
     ) -> MessageRecord {
-        let mut users = vec![entry.sender.clone()];
-        if !entry.is_withheld {
-            // With a departure record, the root's sender has declined in advance (see `leave`).
-            let has_left = |user: &UserId| self.keys().departures().get(view, user).is_some();
-            users.extend(record.root_sender.clone().filter(|user| !has_left(user)));
-            if let Mentions::Users(mentioned) = Mentions::of(&entry.content) {
-                users.extend(mentioned);
-            }
-        }
-        if entry.sent_at.is_some() {
-            // Only imported replies have `sent_at`. `admit` ends an outdated membership with a
-            // system message, which would take the position that the importer has named. So skip
-            // all users with a record.
-            users.retain(|user| self.keys().members().get(view, user).is_none());
-        }
-
         // The users join first, so that the reply itself reaches their inboxes.
+        let mut users = self.arrivals(view, &record, &entry);
+        let reopened = self.reopen(view, cx, head, &entry);
+        users.extend(reopened.map(|user| (user, Arrival::Addressed)));
         self.admit(view, cx, head, users);
         let message = self.append(view, cx, head, entry);
 
@@ -192,154 +186,72 @@ impl Thread {
         message
     }
 
-    /// Makes users members from the next entry on, in their order, if they have access and the thread
-    /// has room. Returns the new members. The caller appends that entry.
-    pub fn admit(
-        &self,
-        view: &mut impl View,
-        cx: &mut ApplyContext<'_>,
-        head: &mut ConversationHead,
-        mut users: Vec<UserId>,
-    ) -> Vec<UserId> {
-        let (keys, parent_keys) = (self.keys(), self.parent_keys());
-        users.retain(|user| {
-            let access = self.access(view, user, cx.at);
-            access.is_ok_and(|access| access.member.is_visitor())
-        });
-
-        // A user who has left the parent and returned may still have the old member record, because
-        // the timer has not removed it yet. That membership ends first.
-        let mut former = users.clone();
-        former.sort_unstable();
-        former.dedup();
-        former.retain(|user| keys.members().get(view, user).is_some());
-        self.remove(view, cx, head, None, &former);
-
-        let mut admitted: Vec<UserId> = Vec::new();
-        for user in users {
-            // The count is one more than the number of members.
-            if head.member_count > THREAD_MEMBERS_MAX || admitted.contains(&user) {
-                continue;
-            }
-            let in_parent = parent_keys.members().get(view, &user);
-            let joined = JoinedThread {
-                parent_joined_seq: inherited::parent_joined_seq(&self.parent, in_parent.as_ref()),
-            };
-            let key = parent_keys.joined_threads(&user).key(self.root);
-            cx.save(view, &key, &joined);
-            let member = MemberRecord::joined(Role::Member, head.last_seq.next());
-            cx.save(view, &keys.members().key(&user), &member);
-            head.member_count += 1;
-            admitted.push(user);
+    /// The users whom the first reply addresses without a mention. `record` is from [`Self::record`].
+    pub(super) fn addressed(&self, record: &ThreadRecord) -> Vec<UserId> {
+        match self.parent.direct_pair() {
+            Some((first, second)) if !record.has_replies => vec![first, second],
+            _ => Vec::from_iter(record.root_sender.clone()),
         }
-        admitted
     }
 
-    /// Ends the memberships that these users have, with an entry unless there are no users.
-    /// Without an `actor`, the cluster is the author of that entry.
-    pub fn remove(
-        &self,
-        view: &mut impl View,
-        cx: &mut ApplyContext<'_>,
-        head: &mut ConversationHead,
-        actor: Option<&UserId>,
-        users: &[UserId],
-    ) {
-        let Some(first) = users.first() else {
-            return;
-        };
-        for user in users {
-            let key = self.keys().members().key(user);
-            if view.get(&key).is_some() {
-                view.delete(&key);
-                view.delete(&self.parent_keys().joined_threads(user).key(self.root));
-                head.member_count -= 1;
-            }
-        }
-        let author = actor.map_or(Author::Cluster(first), Author::User);
-        let entry = author.entry(|actor| system_message::members_removed(actor, users, None));
-        self.announce(view, cx, head, entry);
-    }
-
-    /// Adds a user who asks to join. A member gets an entry, too, because their row may have expired.
-    pub fn join(
-        &self,
-        view: &mut impl View,
-        cx: &mut ApplyContext<'_>,
-        user: UserId,
-    ) -> Result<GroupChanged, CommandError> {
-        let mut head = self.access(view, &user, cx.at)?.head;
-        let is_full = head.member_count > THREAD_MEMBERS_MAX;
-        if is_full && self.keys().members().get(view, &user).is_none() {
-            let (max, actual) = (THREAD_MEMBERS_MAX, head.member_count);
-            return Err(CommandError::MembersLimit { max, actual });
-        }
-        let admitted = self.admit(view, cx, &mut head, vec![user.clone()]);
-        let entry = NewEntry::system_message(user, |user| {
-            system_message::members_added(user, std::slice::from_ref(user))
-        });
-        self.announce(view, cx, &mut head, entry);
-        self.changed(view, &head, admitted)
-    }
-
-    /// Removes members, if the actor's role in the parent allows that.
-    pub fn leave(
-        &self,
-        view: &mut impl View,
-        cx: &mut ApplyContext<'_>,
-        actor: &UserId,
-        mut users: Vec<UserId>,
-    ) -> Result<GroupChanged, CommandError> {
-        let (keys, access) = (self.keys(), self.access(view, actor, cx.at)?);
-        let may_remove = |user: &UserId| {
-            user == actor || access.allows(Action::Remove(role_of(view, &keys, &access.head, user)))
-        };
-        if !users.iter().all(may_remove) {
-            return Err(CommandError::InsufficientRole);
-        }
-
-        let mut head = access.head;
-        // The root's sender may leave before the first reply, which would add them.
-        // An offloaded root has an unknown sender, who may be the actor.
-        let may_be_added = match self.record(view) {
-            Ok(record) => record.root_sender.as_ref() == Some(actor),
-            Err(_) => true,
-        };
-        // The departure record keeps `reply` from adding the actor as the root's sender.
-        let departure = keys.departures().key(actor);
-        let declines = may_be_added && users.contains(actor) && view.get(&departure).is_none();
-        users
-            .retain(|user| (declines && user == actor) || keys.members().get(view, user).is_some());
-        if declines {
-            let record = DepartureRecord {
-                has_left: true,
-                ..DepartureRecord::default()
-            };
-            cx.save(view, &departure, &record);
-        }
-
-        self.remove(view, cx, &mut head, Some(actor), &users);
-        self.changed(view, &head, users)
-    }
-
-    /// The reply to a join or a departure.
-    fn changed(
+    /// The users whom a reply brings into the thread.
+    fn arrivals(
         &self,
         view: &impl View,
-        head: &ConversationHead,
-        changed: Vec<UserId>,
-    ) -> Result<GroupChanged, CommandError> {
-        let summary = inherited::summary(view, &self.id, head);
-        Ok(GroupChanged {
-            changed,
-            invited: Vec::new(),
-            summary: summary.ok_or(CommandError::ConversationNotFound)?,
-        })
+        record: &ThreadRecord,
+        entry: &NewEntry,
+    ) -> Vec<(UserId, Arrival)> {
+        let (keys, writer) = (self.keys(), &entry.writer);
+        let sender = (writer.user().clone(), Arrival::Joining);
+        if writer.is_withheld() {
+            return vec![sender];
+        }
+
+        // With a departure record, a user has declined in advance: see `leave`.
+        let mut addressed = self.addressed(record);
+        addressed.retain(|user| keys.departures().get(view, user).is_none());
+        let addressed = addressed.into_iter().map(|user| (user, Arrival::Addressed));
+        let mut users = Vec::from_iter(addressed.chain([sender]));
+
+        // Only imported replies have `sent_at`.
+        let is_imported = entry.sent_at.is_some();
+        let mentioned = if is_imported {
+            Mentions::named(&entry.content)
+        } else {
+            writer.reached().to_vec()
+        };
+        if !mentioned.is_empty() {
+            // An imported reply goes to no inbox, so it needs no guests.
+            let arrival = match (mentions_need_consent(view, &self.parent), is_imported) {
+                (false, false) => Some(Arrival::Mentioned),
+                (false, true) => Some(Arrival::Joining),
+                (true, false) => Some(Arrival::Guest),
+                (true, true) => None,
+            };
+            users.extend(
+                mentioned
+                    .into_iter()
+                    .filter_map(|user| Some((user, arrival?))),
+            );
+        }
+        if is_imported {
+            // `admit` ends an outdated membership with a system message, which would take the
+            // position that the importer has named. So skip all users with a record.
+            users.retain(|(user, _)| keys.members().get(view, user).is_none());
+        }
+        users
     }
 
-    /// Stops counting replies that are now deleted or trimmed in the state. They had these senders.
-    pub fn discount(&self, view: &mut impl View, cx: &mut ApplyContext<'_>, senders: &[&UserId]) {
-        if senders.is_empty() {
+    /// Stops counting this number of replies, which are now deleted or trimmed in the state. `senders`
+    /// are theirs, as far as they are known.
+    pub fn discount(
+        &self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+        replies: usize,
+        senders: &[&UserId],
+    ) {
+        if replies == 0 {
             return;
         }
 
@@ -361,9 +273,7 @@ impl Thread {
         });
 
         self.revise_root(view, cx, |summary| {
-            summary.reply_count = summary
-                .reply_count
-                .saturating_sub(crate::apply::count(senders.len()));
+            summary.reply_count = summary.reply_count.saturating_sub(count(replies));
             if summary.reply_count == 0 {
                 *summary = ThreadSummary::default();
                 return;

@@ -18,7 +18,7 @@ use crate::inbox::conversation_state::ConversationState;
 use crate::jobs::timers::Timer;
 use crate::keys::UserKeys;
 use crate::records::{ConversationRow, InboxEntry};
-use crate::threads::ROW_KEPT_MS;
+use crate::threads::{LEVEL_KEPT_MS, ROW_KEPT_MS};
 use crate::view::View;
 
 /// Ensures that a changed row of a thread has a timer. The caller saves `row`.
@@ -89,10 +89,14 @@ pub(crate) fn expire_row(
     row.expires_at = TimestampMs(0);
     let (end, chosen) = (row_end(&row), &row.preferences);
     let is_kept = row.unread > 0 || chosen.marked_unread || chosen.pinned || chosen.has_draft;
+    // The thread may have ended, so a level lasts only for a while after the user has left.
+    let level_end = row.left.then(|| row.newest_at.later(LEVEL_KEPT_MS));
+    let has_level = chosen.level(cx.at).is_some() && level_end.is_none_or(|end| cx.at < end);
+    let level_until = chosen.notifications.and_then(|setting| setting.until);
     if end > cx.at {
         // The thread was active after the timer was set.
         set_row_timer(view, cx, &user, &thread, &mut row, end);
-    } else if !row.is_listed() && !chosen.has_draft && chosen.level(cx.at).is_none() {
+    } else if !row.is_listed() && !chosen.has_draft && !has_level {
         // The second step: delete the row, unless it stores a draft or a choice of notifications.
         // `leave` deletes the row's unread records, which have keys of their own.
         unread::leave(view, &keys, &thread, &mut row);
@@ -117,7 +121,7 @@ pub(crate) fn expire_row(
                 inbox_seq: row.changed,
                 state,
             });
-    } else if let Some(until) = chosen.notifications.and_then(|setting| setting.until)
+    } else if let Some(until) = level_until.into_iter().chain(level_end).min()
         && until > cx.at
     {
         // The row keeps the user's choice of notifications. Check again when that ends.

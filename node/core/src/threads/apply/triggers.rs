@@ -12,8 +12,7 @@ use crate::ids::{ConversationId, Seq, UserId};
 use crate::jobs::timers::Timer;
 use crate::keys::ConversationKeys;
 use crate::kinds;
-use crate::records::ConversationHead;
-use crate::timeline::delivery::Mentions;
+use crate::records::{ConversationHead, MessageRecord};
 use crate::version::ClusterVersion;
 use crate::view::View;
 
@@ -65,15 +64,14 @@ pub(crate) fn plan_check(
     cx.set_job(view, &timer.key(cx.at));
 }
 
-/// Sets the timer that adds the users whom a new post mentions to its thread.
+/// Sets the timer that tells the users whom the mentions of a new post reach.
 pub(crate) fn plan_mentions(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     posts: &ConversationId,
-    (seq, content): (Seq, &[u8]),
+    (seq, post): (Seq, &MessageRecord),
 ) {
-    if cx.cluster_version() >= ClusterVersion::V2
-        && matches!(Mentions::of(content), Mentions::Users(_))
+    if !post.reached_users().is_empty()
         && let Some(thread) = ConversationId::thread(posts, seq)
     {
         cx.set_job(view, &Timer::AddMentioned(thread).key(cx.at));

@@ -144,3 +144,17 @@ pub(crate) fn inherited_setting(
     let row = UserKeys::new(user).rows().get(view, parent)?;
     row.preferences.notifications
 }
+
+/// The end of the history that a user has hidden in a direct conversation, if the next reply gives them
+/// this thread despite that.
+pub(crate) fn reopens_after(
+    view: &impl ReadView,
+    thread: &ConversationId,
+    user: &UserId,
+) -> Option<Seq> {
+    let (parent, root) = thread.root().filter(|(parent, _)| parent.is_direct())?;
+    let reader = ConversationKeys::new(&parent).readers().get(view, user)?;
+    // With a departure record, a user has declined the thread before its first reply.
+    let departure = || ConversationKeys::new(thread).departures().get(view, user);
+    (reader.hidden_through >= root && departure().is_none()).then_some(reader.hidden_through)
+}

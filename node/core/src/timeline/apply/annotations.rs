@@ -18,9 +18,9 @@ use std::ops::ControlFlow;
 
 use super::entries::{current_member, role_of, visible_message};
 use super::revisions::{annotations_of, revise};
+use super::writer::Writer;
 use crate::apply::{Apply, ApplyContext, SideEffect};
 use crate::command::{AnnotateMessage, ImportAnnotation};
-use crate::contacts::apply::is_change_shadow_blocked;
 use crate::error::CommandError;
 use crate::groups::permissions::{Action, allows};
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
@@ -84,10 +84,7 @@ impl Apply for AnnotateMessage {
         // This rejects system messages and deleted ones. It reads bitmaps, and not the message.
         check_ordinary(view, &keys, self.seq)?;
 
-        // Muted members cannot annotate either.
-        if let Some(until) = member.muted_at(cx.at) {
-            return Err(CommandError::Muted { until });
-        }
+        let writer = Writer::speaking(view, cx.at, &self.conversation, &self.actor)?;
 
         // Removing another user's reaction needs the right to delete that user's messages.
         let reactor = reactor_of(&self);
@@ -98,12 +95,10 @@ impl Apply for AnnotateMessage {
             }
         }
 
-        let is_shadow_blocked =
-            is_change_shadow_blocked(view, &keys, &head, &self.conversation, &self.actor)?;
         let (mut annotations, now) = (annotations_of(view, &keys, self.seq), cx.at);
         let is_changed = match &self.annotation {
             // Reply as if nothing had to change. The recipient never sees it.
-            _ if is_shadow_blocked && !is_withheld => false,
+            _ if writer.is_withheld() && !is_withheld => false,
             // The recipient could not remove the pin.
             Annotation::Pin if is_withheld => false,
             Annotation::Reaction(reaction) => {

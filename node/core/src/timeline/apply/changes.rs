@@ -16,13 +16,12 @@ use bytes::Bytes;
 
 use super::annotations;
 use super::entries::{
-    NewEntry, append, classify, current_member, may_write, remove_from_feeds, role_of,
-    visible_message,
+    NewEntry, append, classify, current_member, remove_from_feeds, role_of, visible_message,
 };
 use super::revisions::{annotations_of, next_revision, revise_record};
+use super::writer::{Writer, may_write};
 use crate::apply::{Apply, ApplyContext};
 use crate::command::{ChangeMessage, EraseMessage, ModerateMessage};
-use crate::contacts::apply::is_change_shadow_blocked;
 use crate::erasure::apply::text_authors;
 use crate::error::CommandError;
 use crate::files::apply::uses as file_uses;
@@ -119,11 +118,12 @@ impl Apply for ChangeMessage {
         cx: &mut ApplyContext<'_>,
     ) -> Result<MessageChanged, CommandError> {
         let mut target = ChangeTarget::find(view, cx.at, &self)?;
-        let (is_changed, is_deletion) = match self.content.take() {
-            None => (delete(view, cx, &self, &mut target)?, true),
-            Some(content) => (edit(view, cx, &self, &mut target, content)?, false),
+        let is_deletion = self.content.is_none();
+        let writer = match self.content.take() {
+            None => delete(view, cx, &self, &mut target)?,
+            Some(content) => edit(view, cx, &self, &mut target, content)?,
         };
-        if !is_changed {
+        let Some(writer) = writer else {
             let keys = ConversationKeys::new(&self.conversation);
             // A deleted message has its revision in its own record, and a reaction only in the
             // annotations. The larger one is the last change.
@@ -131,12 +131,12 @@ impl Apply for ChangeMessage {
             let revision = annotated.max(target.message.changes().revision);
             return Ok(MessageChanged {
                 revision,
-                is_changed,
+                is_changed: false,
             });
-        }
+        };
 
         let seq = self.seq;
-        let system_message = NewEntry::system_message(self.actor, |actor| {
+        let system_message = writer.about(&target.message).entry(|actor| {
             if is_deletion {
                 system_message::message_deleted(Some(actor), seq)
             } else {
@@ -148,7 +148,7 @@ impl Apply for ChangeMessage {
         append_change_message(view, cx, self.conversation, head, changed, system_message);
         Ok(MessageChanged {
             revision: head.revision,
-            is_changed,
+            is_changed: true,
         })
     }
 }
@@ -166,7 +166,7 @@ fn append_change_message(
     cx.save(view, &keys.messages().key(seq), message);
     if let Some(thread) = Thread::of(&conversation).filter(|_| is_deleted && !message.is_withheld) {
         // The root's summary stops counting the deleted reply.
-        thread.discount(view, cx, &[&message.sender]);
+        thread.discount(view, cx, 1, &[&message.sender]);
     }
 
     // In a support conversation, an agent who has left the team must not get the new entry.
@@ -187,8 +187,6 @@ fn append_change_message(
             revision: head.revision,
             is_history_visible: head.rules.history_visibility == HistoryVisibility::FromStart,
         }),
-        // A user who never got the message must not learn of the change.
-        is_withheld: message.is_withheld,
         ..system_message
     };
     let message = append(view, cx, &keys, head, entry);
@@ -284,9 +282,8 @@ fn remove_content(
     }
 
     // Each entry needs a sender, so the message's own stands in. `None` names no actor.
-    let sender = message.sender.clone();
-    let system_message =
-        NewEntry::system_message(sender, |_| system_message::message_deleted(None, seq));
+    let writer = Writer::cluster(&message.sender).about(&message);
+    let system_message = writer.entry(|_| system_message::message_deleted(None, seq));
     let changed = (seq, &message, true);
     append_change_message(view, cx, conversation, &mut head, changed, system_message);
 }
@@ -346,16 +343,16 @@ fn clear_content(
     });
 }
 
-/// Deletes the message; false when it was already deleted.
+/// Deletes the message. Returns the writer of the entry about that; none if it was already deleted.
 fn delete(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     change: &ChangeMessage,
     target: &mut ChangeTarget,
-) -> Result<bool, CommandError> {
+) -> Result<Option<Writer>, CommandError> {
     let message = &mut target.message;
     if message.changes().deleted.is_some() {
-        return Ok(false);
+        return Ok(None);
     }
     let keys = ConversationKeys::new(&change.conversation);
     let is_own = message.sender == change.actor;
@@ -379,17 +376,17 @@ fn delete(
     let by = Some(change.actor.clone());
     let message = (change.seq, message);
     clear_content(view, cx, &keys, &mut target.head, message, by);
-    Ok(true)
+    Ok(Some(Writer::harmless(&change.actor)))
 }
 
-/// Sets the new content; false when nothing had to change.
+/// Sets the new content. Returns the writer of the entry about that; none if nothing had to change.
 fn edit(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     change: &ChangeMessage,
     target: &mut ChangeTarget,
     content: Bytes,
-) -> Result<bool, CommandError> {
+) -> Result<Option<Writer>, CommandError> {
     let message = &mut target.message;
     if message.sender != change.actor {
         return Err(CommandError::NotSender);
@@ -399,17 +396,15 @@ fn edit(
     }
 
     let keys = ConversationKeys::new(&change.conversation);
-    let is_shadow_blocked = is_change_shadow_blocked(
-        view,
-        &keys,
-        &target.head,
-        &change.conversation,
-        &change.actor,
-    )?;
+    let writer = match Writer::speaking(view, cx.at, &change.conversation, &change.actor) {
+        // The retry of an edit from before the mute.
+        Err(CommandError::Muted { .. }) if message.content == content => return Ok(None),
+        writer => writer?,
+    };
 
     // An edit under a shadow block must not reach the recipient, and must not fail either.
-    if message.content == content || (is_shadow_blocked && !message.is_withheld) {
-        return Ok(false);
+    if message.content == content || (writer.is_withheld() && !message.is_withheld) {
+        return Ok(None);
     }
 
     may_write(&target.member, target.head.rules, cx.at)?;
@@ -440,5 +435,5 @@ fn edit(
     changes.edited_at = cx.at;
     changes.revision = revise_record(view, cx, &keys, &mut target.head, change.seq);
     cx.save(view, &keys.edit_records().key((change.seq, edits)), &former);
-    Ok(true)
+    Ok(Some(writer))
 }

@@ -34,7 +34,7 @@ pub(crate) fn plan(
 ) {
     let newest = head.dedup_timer.0;
     if newest == 0 || head.last_seq.0 >= newest + DEDUP_PRUNE_ENTRIES_MAX as u64 {
-        let wait_ms = head.rules.retention.dedup_window_ms() + PRUNE_DELAY_MS;
+        let wait_ms = head.rules.effective_retention().dedup_window_ms() + PRUNE_DELAY_MS;
         head.dedup_timer = head.last_seq;
         cx.set_job(
             view,
@@ -59,7 +59,7 @@ pub(crate) fn prune(
         return;
     };
 
-    let window_ms = head.rules.retention.dedup_window_ms();
+    let window_ms = head.rules.effective_retention().dedup_window_ms();
     // Imported messages have no dedup record. A newer message may have one with the same id.
     let first = head.dedup_pruned_seq.max(head.imported_through).next();
     // `stale` has one item for each entry, also for a system message, so its length bounds the

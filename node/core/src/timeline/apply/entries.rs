@@ -14,6 +14,7 @@
 use bytes::Bytes;
 
 use super::trim_timers;
+use super::writer::Writer;
 use crate::apply::{Apply, ApplyContext};
 use crate::command::AdvanceOutbox;
 use crate::erasure::read::record_footprints::has_footprint;
@@ -21,7 +22,6 @@ use crate::error::CommandError;
 use crate::feeds::imported_feed_id;
 use crate::files::apply::uses as file_uses;
 use crate::groups::apply::large_groups;
-use crate::groups::permissions::{Action, allows};
 use crate::groups::settings::{GroupRules, Retention, Role};
 use crate::ids::{ClientMessageId, ConversationId, MessageId, Seq, TimestampMs, UserId};
 use crate::jobs::timers::Expiry;
@@ -40,7 +40,7 @@ use crate::webhooks::apply::positions as webhooks;
 
 /// A new timeline entry.
 pub(crate) struct NewEntry {
-    pub sender: UserId,
+    pub writer: Writer,
     /// None for system messages, which do not count as unread.
     pub client_message_id: Option<ClientMessageId>,
     pub content: Bytes,
@@ -52,26 +52,34 @@ pub(crate) struct NewEntry {
     pub reads: Option<Seq>,
     /// For imported messages: when they were sent.
     pub sent_at: Option<TimestampMs>,
-    /// Only the sender gets the message.
-    pub is_withheld: bool,
     /// When the message expires.
     pub expiry: Option<Expiry>,
 }
 
 impl NewEntry {
-    /// A system message about a change that `actor` made.
-    pub fn system_message(actor: UserId, content: impl FnOnce(&UserId) -> Bytes) -> NewEntry {
+    /// An entry with only a content. It is a system message until it gets a `client_message_id`.
+    pub fn new(writer: Writer, content: Bytes) -> NewEntry {
         NewEntry {
-            content: content(&actor),
-            sender: actor,
+            writer,
+            content,
             client_message_id: None,
             deletes: None,
             changed: None,
             reads: None,
             sent_at: None,
-            is_withheld: false,
             expiry: None,
         }
+    }
+}
+
+impl Writer {
+    /// A system message. `content` gets the actor.
+    pub fn entry(&self, content: impl FnOnce(&UserId) -> Bytes) -> NewEntry {
+        let mut content = content(self.user());
+        if !self.is_actor() {
+            content = system_message::without_actor(&content);
+        }
+        NewEntry::new(self.clone(), content)
     }
 }
 
@@ -146,7 +154,7 @@ pub(crate) fn append(
     if head.is_large && kinds::allows_catch_up(keys.apparent_kind(), head) {
         large_groups::index(view, cx, keys, head, &message);
     }
-    if head.rules.retention != Retention::default() {
+    if head.rules.effective_retention() != Retention::default() {
         trim_timers::plan(view, cx, keys, head, &message);
     }
     message
@@ -165,6 +173,7 @@ fn new_record(
     let countable = entry.client_message_id.is_some();
     // The entry makes the group large or small. The caller has set `resized_seq` for it.
     let is_resizing = head.resized_seq == seq;
+    let (sender, is_withheld, reached) = entry.writer.into_parts();
     MessageRecord {
         is_unlisted: !countable
             && (keys.is_posts()
@@ -174,7 +183,7 @@ fn new_record(
         // When a group becomes small, this tells the members' lists of its last message.
         last_message: (is_resizing && !head.is_large).then_some(head.last_message),
         message_id,
-        sender: entry.sender,
+        sender,
         countable,
         client_message_id: entry.client_message_id,
         at,
@@ -182,7 +191,8 @@ fn new_record(
         changes: None,
         deletes: entry.deletes,
         reads: entry.reads,
-        is_withheld: entry.is_withheld,
+        is_withheld,
+        reached,
         expires: entry.expiry.map(|expiry| {
             if expiry.starts_on_read {
                 Expires::AfterRead(expiry.after_s)
@@ -324,23 +334,6 @@ pub(crate) fn visible_message(
         // System messages belong to no user.
         .filter(|message| message.countable)
         .ok_or(CommandError::MessageNotFound)
-}
-
-/// Returns an error unless the member may write now.
-#[inline]
-pub(crate) fn may_write(
-    member: &MemberRecord,
-    rules: GroupRules,
-    now: TimestampMs,
-) -> Result<(), CommandError> {
-    if let Some(until) = member.muted_at(now) {
-        return Err(CommandError::Muted { until });
-    }
-    if allows(member.role, Action::Send, rules) {
-        Ok(())
-    } else {
-        Err(CommandError::InsufficientRole)
-    }
 }
 
 /// Writes the info and the members of a direct conversation. They see it from the beginning.

@@ -10,6 +10,7 @@
 
 use super::entries::{NewEntry, append, create_direct};
 use super::sending::{check_awaiting_readers, effective_expiry};
+use super::writer::Writer;
 use crate::apply::{Apply, ApplyContext};
 use crate::command::{ImportMessage, ImportedEdits};
 use crate::error::CommandError;
@@ -69,15 +70,14 @@ impl Apply for ImportMessage {
         let expiry = effective_expiry(&conversation, self.expiry);
         check_awaiting_readers(&head, expiry)?;
 
-        // `system_message` only supplies the defaults: the client message id makes it a user's
-        // message. `reads` makes it count as read.
+        // `reads` makes the message count as read.
+        let writer = Writer::importing(&self.sender, self.is_withheld);
         let entry = NewEntry {
             client_message_id: Some(self.client_message_id),
             reads: Some(seq),
-            is_withheld: self.is_withheld,
             sent_at: Some(self.sent_at),
             expiry,
-            ..NewEntry::system_message(self.sender, |_| self.content)
+            ..NewEntry::new(writer, self.content)
         };
         let mut message = match &thread {
             Some(thread) => {

@@ -10,3 +10,4 @@ pub(crate) mod revisions;
 pub(crate) mod sending;
 pub(crate) mod trim_timers;
 pub(crate) mod trimming;
+pub(crate) mod writer;

@@ -3,18 +3,16 @@
 //! A *dedup record* stores the reply to a send under the sender's client message id. A retry finds it,
 //! and gets the same reply. The *outbox marker* says that the conversation has undelivered entries.
 //!
-//! The *head* is the record with a conversation's last entry and its rules. The *relation* of a
-//! direct conversation has the consent and the blocks of its two users. A send reads it only while
-//! the head is *guarded*. Under a *shadow block* the send succeeds, but the message is *withheld*:
-//! only its sender sees it.
+//! The *head* is the record with a conversation's last entry and its rules. [`Writer`] decides who may
+//! send, and whom the message reaches.
 //!
 //! Invariant: one command writes a message, its dedup record, the head and the outbox marker.
 
 use super::dedup;
-use super::entries::{NewEntry, append, create_direct, current_member, may_write};
+use super::entries::{NewEntry, append, create_direct, current_member};
+use super::writer::{AllowedSend, Consenting, Writer};
 use crate::apply::{Apply, ApplyContext};
 use crate::command::SendMessage;
-use crate::contacts::apply::{self as contacts, RecipientPolicy, is_change_shadow_blocked};
 use crate::contacts::consent::Who;
 use crate::error::CommandError;
 use crate::feeds::apply::followers;
@@ -22,14 +20,14 @@ use crate::groups::apply::message_rules as group_rules;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::jobs::timers::{AWAITING_READERS_MAX, Expiry};
 use crate::keys::ConversationKeys;
-use crate::read::{Access, Reader};
 use crate::records::{
-    ConversationHead, ConversationInfo, ConversationKind, DedupRecord, MessageRecord, Side,
+    ConversationHead, ConversationInfo, ConversationKind, DedupRecord, MessageRecord,
 };
 use crate::reply::MessageSent;
 use crate::support::apply as support;
 use crate::threads::apply::replies::Thread;
 use crate::threads::apply::triggers as thread_triggers;
+use crate::version::ClusterVersion;
 use crate::view::{ReadView, View};
 
 impl Apply for SendMessage {
@@ -46,6 +44,7 @@ impl Apply for SendMessage {
             can_message,
             expiry,
             first_attempt,
+            consenting,
         } = self;
 
         let keys = ConversationKeys::new(&conversation);
@@ -60,8 +59,11 @@ impl Apply for SendMessage {
             });
         }
 
-        let (mut head, recipient_policy) =
-            writable(view, cx.at, &keys, &conversation, &sender, can_message)?;
+        let AllowedSend {
+            mut writer,
+            mut head,
+            relation,
+        } = Writer::sending(view, cx.at, (&conversation, &keys), &sender, can_message)?;
         // The dedup record of an old send may be pruned, so its retry could store a second copy.
         if first_attempt.is_some_and(|first| is_past_window(&head, first, cx.at)) {
             return Err(CommandError::RetryTooOld);
@@ -73,23 +75,23 @@ impl Apply for SendMessage {
         // that it stays in the cold tier.
         let record = thread.as_ref().map(|thread| thread.record(view));
         let record = record.transpose().map_err(|_| CommandError::NeedsLookup)?;
-        // This check comes last, because it stores the time for slow mode. A rejected command must
-        // write nothing.
-        group_rules::admit_message(view, cx, &keys, &head, &sender, &content)?;
+        let pause = group_rules::check_message(view, cx.at, &keys, &head, &sender, &content)?;
+        // This check comes last, because the router then spends the sender's budget.
+        if cx.cluster_version() >= ClusterVersion::V2 {
+            // Outside of direct conversations, only the application backend sets `can_message`.
+            let consenting = consenting.map(Consenting::Only);
+            let consenting = consenting.or(can_message.map(|_| Consenting::All));
+            writer.mention(view, cx.at, (&conversation, &head), &content, consenting)?;
+        }
 
         // All checks have passed.
         let is_new = head.last_seq == Seq(0);
+        group_rules::begin_pause(view, cx, &keys, &sender, pause);
         support::remove_departed_agent(view, cx, &conversation, &mut head);
         let entry = NewEntry {
-            sender,
             client_message_id: Some(client_message_id),
-            content,
-            deletes: None,
-            changed: None,
-            reads: None,
-            sent_at: None,
-            is_withheld: recipient_policy.is_withheld,
             expiry,
+            ..NewEntry::new(writer, content)
         };
         let message = match thread.zip(record) {
             Some((thread, record)) => thread.reply(view, cx, (&mut head, record), entry),
@@ -100,9 +102,9 @@ impl Apply for SendMessage {
         // The head must be guarded while the users lack consent, or one blocks the other. Otherwise
         // later sends would skip the relation. A changed relation decides, so it comes second.
         if is_new && conversation.is_direct() {
-            head.is_guarded = recipient_policy.is_withheld;
+            head.is_guarded = message.is_withheld;
         }
-        if let Some(relation) = &recipient_policy.relation {
+        if let Some(relation) = &relation {
             cx.save(view, &keys.relation(), relation);
             head.is_guarded = relation.guards();
         }
@@ -139,8 +141,7 @@ fn update_for_kind(
     is_new: bool,
 ) {
     if conversation.is_posts() {
-        let post = (head.last_seq, &message.content[..]);
-        thread_triggers::plan_mentions(view, cx, conversation, post);
+        thread_triggers::plan_mentions(view, cx, conversation, (head.last_seq, message));
     }
 
     if is_new && head.is_broadcast {
@@ -194,7 +195,7 @@ pub(crate) fn check_sender(
     can_message: Option<Who>,
 ) -> Result<(), CommandError> {
     let keys = ConversationKeys::new(conversation);
-    writable(view, now, &keys, conversation, sender, can_message).map(|_| ())
+    Writer::sending(view, now, (conversation, &keys), sender, can_message).map(|_| ())
 }
 
 /// Like [`check_sender`], and also checks slow mode. Returns whether a shadow block would
@@ -207,76 +208,13 @@ pub(crate) fn check_send(
     can_message: Option<Who>,
 ) -> Result<bool, CommandError> {
     let keys = ConversationKeys::new(conversation);
-    let (head, recipient_policy) = writable(view, now, &keys, conversation, sender, can_message)?;
+    let AllowedSend { writer, head, .. } =
+        Writer::sending(view, now, (conversation, &keys), sender, can_message)?;
     if head.rules.slow_mode_s > 0 {
         let role = current_member(view, &keys, &head, sender)?.role;
         group_rules::check_slow_mode(view, &keys, head.rules, (sender, role), now)?;
     }
-    Ok(recipient_policy.is_withheld)
-}
-
-/// Returns the head if `sender` may write to the conversation (before the first entry, a new head),
-/// and how a message to the other user of a direct conversation is handled.
-fn writable(
-    view: &impl ReadView,
-    now: TimestampMs,
-    keys: &ConversationKeys<'_>,
-    conversation: &ConversationId,
-    sender: &UserId,
-    can_message: Option<Who>,
-) -> Result<(ConversationHead, RecipientPolicy), CommandError> {
-    if conversation.is_thread() {
-        let Access { head, member } =
-            Reader::new(view, conversation, sender, now).access_to_root()?;
-        may_write(&member, head.rules, now)?;
-        let recipient_policy = RecipientPolicy {
-            is_withheld: is_change_shadow_blocked(view, keys, &head, conversation, sender)?,
-            relation: None,
-        };
-        return Ok((head, recipient_policy));
-    }
-
-    let head = match keys.head().get(view) {
-        // The gateway has checked that the application backend sends it.
-        Some(head) if head.is_broadcast => return Ok((head, RecipientPolicy::default())),
-        Some(head) => {
-            let member = current_member(view, keys, &head, sender)?;
-            may_write(&member, head.rules, now)?;
-            if conversation.is_support() {
-                support::may_write(view, conversation, sender)?;
-            }
-            if !head.is_guarded {
-                return Ok((head, RecipientPolicy::default()));
-            }
-            head
-        }
-        None if conversation.is_direct() => ConversationHead::direct(conversation),
-        None if conversation.is_broadcast() => {
-            return Ok((ConversationHead::broadcast(), RecipientPolicy::default()));
-        }
-        // `posts:<user>` begins with the first post of that user.
-        None if conversation.author().as_ref() == Some(sender) => {
-            return Ok((ConversationHead::posts(), RecipientPolicy::default()));
-        }
-        None if conversation.is_support() => {
-            let head = support::begin(view, conversation, sender)?;
-            return Ok((head, RecipientPolicy::default()));
-        }
-        None => return Err(CommandError::ConversationNotFound),
-    };
-
-    // Only a direct conversation gets here: a new one, or one whose relation may stop the message.
-    let side = Side::of(conversation, sender).ok_or(CommandError::NotAMember)?;
-    // `can_message` is the recipient's setting, and decides only on the first message. If it is
-    // none for that one, `recipient_policy` fails, so that the caller reads the setting.
-    let can_message = match can_message {
-        _ if conversation.is_notes() => Some(Who::Everyone),
-        // A withheld message counts as the first, too, so that its sender notices no difference.
-        None if head.last_message.seq > Seq(0) => Some(Who::Everyone),
-        can_message => can_message,
-    };
-    let recipient_policy = contacts::recipient_policy(view, keys, side, can_message)?;
-    Ok((head, recipient_policy))
+    Ok(writer.is_withheld())
 }
 
 /// Whether the conversation may no longer recognise a message that was first sent at this time. The
@@ -284,5 +222,6 @@ fn writable(
 /// longer retention or an earlier clock, records from inside the window may already be deleted.
 fn is_past_window(head: &ConversationHead, first_attempt: TimestampMs, now: TimestampMs) -> bool {
     let age_ms = now.0.saturating_sub(first_attempt.0);
-    age_ms >= head.rules.retention.dedup_window_ms() || first_attempt <= head.dedup_pruned_at
+    age_ms >= head.rules.effective_retention().dedup_window_ms()
+        || first_attempt <= head.dedup_pruned_at
 }

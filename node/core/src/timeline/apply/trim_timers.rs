@@ -61,7 +61,7 @@ pub(crate) fn plan(
     // The timer may be far ahead, at the time when the oldest entry becomes too old. That is too
     // late if the number of entries is limited, or if this is an imported message that ends
     // earlier.
-    let ends = head.rules.retention.ends(message.at);
+    let ends = head.rules.effective_retention().ends(message.at);
     let is_older = message.countable && ends.is_some_and(|ends| ends < head.trim_at);
     let is_late = (head.rules.retention.entries > 0 || is_older) && head.trim_at > soon;
     if head.trim_at == TimestampMs(0) || is_late {

@@ -16,6 +16,7 @@ use std::ops::ControlFlow;
 use super::annotations;
 use super::entries::{NewEntry, append, remove_from_feeds};
 use super::trim_timers::{self, TRIM_EVERY_MS};
+use super::writer::Writer;
 use crate::apply::{ApplyContext, DEDUP_WINDOW_MIN_MS};
 use crate::error::CommandError;
 use crate::files::apply::uses as file_uses;
@@ -63,13 +64,13 @@ pub(crate) fn trim(
     head.trim_at = TimestampMs(0);
 
     let limits = Limits {
-        retention: head.rules.retention,
+        retention: head.rules.effective_retention(),
         retained_through: head.retained_through,
         processed_through: processed_through(view, &keys, &head, cx.batch.webhooks.entries),
         imported,
         now: cx.at,
     };
-    let (mut trimmed, rest) = limits.select(view, &keys, &head);
+    let (trimmed, rest) = limits.select(view, &keys, &head);
     if let Some(at) = limits.next_run(&head, rest) {
         trim_timers::set(view, cx, &keys, &mut head, at);
     }
@@ -86,7 +87,7 @@ pub(crate) fn trim(
     if let Some(thread) = Thread::of(&conversation).filter(|_| head.member_count > 0) {
         let counted = trimmed.iter().filter(|(_, message)| is_counted(message));
         let senders = Vec::from_iter(counted.map(|(_, message)| &message.sender));
-        thread.discount(view, cx, &senders);
+        thread.discount(view, cx, senders.len(), &senders);
         // The last reply is gone, so the thread ends if its root is gone, too. `None` checks the
         // thread for all its users.
         if (first..=through).contains(&head.last_message.seq) {
@@ -117,9 +118,7 @@ pub(crate) fn trim(
     let system_message = NewEntry {
         // Recipients count all entries through this one as read.
         reads: was_in_inboxes.then_some(through),
-        ..NewEntry::system_message(trimmed.swap_remove(0).1.sender, |_| {
-            system_message::trimmed(through)
-        })
+        ..Writer::cluster(&trimmed[0].1.sender).entry(|_| system_message::trimmed(through))
     };
     let message = append(view, cx, &keys, &mut head, system_message);
     cx.save(view, &keys.head(), &head);
@@ -242,7 +241,7 @@ fn first_imported(
     head: &ConversationHead,
 ) -> Result<Option<(Seq, TimestampMs)>, CommandError> {
     let seqs = (head.trimmed_through.next().0..=head.imported_through.0).map(Seq);
-    for seq in seqs.take_while(|_| head.rules.retention.days > 0) {
+    for seq in seqs.take_while(|_| head.rules.effective_retention().days > 0) {
         offloading::check_not_offloaded(view, keys, seq)?;
         if let Some(message) = keys.messages().get(view, seq).filter(|one| one.countable) {
             return Ok(Some((seq, message.at)));

@@ -98,7 +98,7 @@ pub struct ReadCheck {
     pub delivered_through: Seq,
     /// Whether the expiry of a message through `last_seq` waits for a reader.
     pub awaits_readers: bool,
-    /// The user reads a thread without having joined it, so no delivery gives them a read position.
+    /// The user reads a thread as neither a member nor a guest, so no delivery gives them a read position.
     pub has_no_row: bool,
 }
 
@@ -186,12 +186,15 @@ impl<'a, V: ReadView> Reader<'a, V> {
         Ok(Access { head, member })
     }
 
-    /// [`Self::access`] for a change of a thread. It tells a reader of the parent what is wrong with
-    /// the root.
+    /// [`Self::access`] for a change of a thread. It tells a reader of the parent if that has no
+    /// threads. A missing, deleted or hidden root has the error of a read.
     pub(crate) fn access_to_root(&self) -> Result<Access, CommandError> {
         match self.conversation.root() {
             Some((parent, root)) if !self.is_barred_from_posts() => {
-                self.access_through(&parent, root)
+                self.access_through(&parent, root).map_err(|why| match why {
+                    CommandError::NoThreads => why,
+                    _ => CommandError::NotAMember,
+                })
             }
             _ => Err(CommandError::NotAMember),
         }
@@ -201,7 +204,7 @@ impl<'a, V: ReadView> Reader<'a, V> {
     fn access_through(&self, parent: &ConversationId, root: Seq) -> Result<Access, CommandError> {
         let mut reader = self.beside(parent);
         let there = reader.access_despite_blocks()?;
-        if root < there.history_start() || reader.has_hidden(root) {
+        if root < there.history_start() || (reader.has_hidden(root) && !self.is_reopened(parent)) {
             return Err(CommandError::MessageNotFound);
         }
         let head = threads::thread_head(self.view, self.conversation, (parent, &there.head), root)?;
@@ -221,6 +224,17 @@ impl<'a, V: ReadView> Reader<'a, V> {
             ..MemberRecord::joined(there.member.role, joined_seq)
         };
         Ok(Access { head, member })
+    }
+
+    /// Whether a reply has reached the user in this thread since they hid the history of its parent.
+    fn is_reopened(&self, parent: &ConversationId) -> bool {
+        let record = |of| {
+            ConversationKeys::new(of)
+                .readers()
+                .get(self.view, self.user)
+        };
+        let after = record(self.conversation).and_then(|record| record.reopened_after);
+        after.is_some() && after == record(parent).map(|record| record.hidden_through)
     }
 
     /// Whether these are posts, or comments on one, that even a follower may not see now: one of the
@@ -377,14 +391,15 @@ impl<'a, V: ReadView> Reader<'a, V> {
     pub fn read_check(&self) -> Result<ReadCheck, CommandError> {
         let Access { head, member } = self.access()?;
         // The marker exists only while entries wait for delivery.
-        let marker = ConversationKeys::new(self.conversation)
-            .outbox()
-            .get(self.view);
+        let keys = ConversationKeys::new(self.conversation);
+        let marker = keys.outbox().get(self.view);
         Ok(ReadCheck {
             last_seq: head.last_seq,
             delivered_through: marker.map_or(head.last_seq, |marker| marker.delivered_through),
             awaits_readers: head.awaiting_readers > 0,
-            has_no_row: self.conversation.is_thread() && member.is_visitor(),
+            has_no_row: self.conversation.is_thread()
+                && member.is_visitor()
+                && keys.guests().get(self.view, self.user).is_none(),
         })
     }
 }

@@ -439,6 +439,18 @@ pub struct MessageRecord {
     /// For the system message that makes a group small: the group's last message. It was in no
     /// inbox, so the members' conversation lists learn of it from this entry.
     pub last_message: Option<LastMessage>,
+    /// In posts, channels and threads: whom the mentions of the message's first content reach. An
+    /// entry about a message has that message's. None: the content decides.
+    pub reached: Option<Reached>,
+}
+
+/// The mentions of a message that have passed the rules of its writer.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct Reached {
+    /// The users whom the content names, without those who have rejected it.
+    pub users: Vec<UserId>,
+    /// Whether the content's `mentions_all` counts.
+    pub has_all: bool,
 }
 
 /// The change that a system message about an edit or a deletion reports.
@@ -500,6 +512,11 @@ pub struct Deletion {
 }
 
 impl MessageRecord {
+    /// The users whom [`Self::reached`] lists.
+    pub fn reached_users(&self) -> &[UserId] {
+        self.reached.as_ref().map_or(&[], |reached| &reached.users)
+    }
+
     /// Whether this is the placeholder of a message that the cold tier cannot return. It looks like
     /// a message that was deleted at the time 0, and is never stored.
     pub fn is_unavailable(&self) -> bool {
@@ -546,6 +563,9 @@ pub struct ReaderRecord {
     pub private_read_seq: Seq,
     /// When the user last sent a message that slow mode counted.
     pub last_sent_at: Option<TimestampMs>,
+    /// In a thread of a direct conversation: a reply has come after the user hid the parent's history
+    /// through this entry. They read the thread despite its hidden root, until they hide more.
+    pub reopened_after: Option<Seq>,
 }
 
 /// The reply to a send, stored to answer retries.

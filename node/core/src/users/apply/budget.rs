@@ -10,16 +10,40 @@
 //! Each of them counts once, ever. A user invites another one to at most [`RECENT_GROUPS_MAX`]
 //! groups in a week. Within one period, a user's uploads have at most the size of the budget.
 
+use std::collections::BTreeMap;
+
+use xxhash_rust::xxh3::xxh3_64;
+
 use crate::apply::{Apply, ApplyContext, count};
-use crate::command::{CountInvitations, SpendBudget};
-use crate::contacts::consent::{BUDGET_PERIOD_MS, RECENT_GROUPS_MAX, is_recent, repeat_period_end};
+use crate::command::{CountInvitations, CountMentions, SpendBudget};
+use crate::contacts::ContactState;
+use crate::contacts::consent::{
+    BUDGET_PERIOD_MS, RECENT_GROUPS_MAX, RECENT_MENTIONS_MAX, RECENTLY_MENTIONED_MAX, is_recent,
+    repeat_period_end,
+};
 use crate::error::CommandError;
 use crate::groups::apply::members::distinct;
-use crate::ids::ConversationId;
+use crate::ids::{ConversationId, TimestampMs, UserId};
 use crate::keys::UserKeys;
-use crate::records::{BudgetRecord, ContactedRecord, RecentGroup};
+use crate::read;
+use crate::records::{BudgetRecord, ContactedRecord, RecentGroup, RecentMentions};
+use crate::reply::ItemsAccepted;
 use crate::users::budget::Expense;
 use crate::view::View;
+
+/// Whether a period that began at `since` has not ended. The clock of a new leader may be behind that of
+/// the old one, so a period that begins slightly in the future is current, too.
+fn is_current(since: TimestampMs, now: TimestampMs) -> bool {
+    now.0.abs_diff(since.0) < BUDGET_PERIOD_MS as u64
+}
+
+/// Whether it costs `user` budget to contact `other`.
+fn is_stranger(view: &impl View, user: &UserId, other: &UserId) -> bool {
+    let keys = UserKeys::new(user);
+    // With a row, one of the two has sent the other a message or a contact request.
+    let row = keys.rows().key(ConversationId::direct(user, other));
+    other != user && view.get(&keys.contacted().key(other)).is_none() && view.get(&row).is_none()
+}
 
 impl Apply for SpendBudget {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
@@ -28,28 +52,21 @@ impl Apply for SpendBudget {
         let price = match &self.expense {
             Expense::Contacts(others) => {
                 strangers = distinct(others.clone());
-                strangers.retain(|other| {
-                    // With a row, one of the two has sent the other a message or a contact request.
-                    let row = keys.rows().key(ConversationId::direct(&self.user, other));
-                    *other != self.user
-                        && view.get(&keys.contacted().key(other)).is_none()
-                        && view.get(&row).is_none()
-                });
+                strangers.retain(|other| is_stranger(view, &self.user, other));
                 strangers.len() as u64
             }
             Expense::Upload { size_bytes, .. } | Expense::Storage { size_bytes, .. } => *size_bytes,
-            Expense::Report(..) | Expense::FilterReport(_) => 1,
+            Expense::Report(..) | Expense::FilterReport(_) | Expense::NotesReport(_) => 1,
         };
         if price == 0 {
             return Ok(());
         }
 
         let key = keys.budgets().key(self.expense.kind());
-        // The clock of a new leader may be behind that of the old one. So a period that begins
-        // slightly in the future is current, too.
-        let is_current =
-            |budget: &BudgetRecord| cx.at.0.abs_diff(budget.since.0) < BUDGET_PERIOD_MS as u64;
-        let (since, spent) = match key.get(view).filter(is_current) {
+        let (since, spent) = match key
+            .get(view)
+            .filter(|budget| is_current(budget.since, cx.at))
+        {
             // A retry of the last expense costs nothing. Each expense in `last` has an id, so only
             // a retry is equal. A retry after another expense is charged again.
             Some(budget) if budget.last.as_ref() == Some(&self.expense) => return Ok(()),
@@ -72,7 +89,7 @@ impl Apply for SpendBudget {
                     max: self.per_day,
                     until,
                 },
-                Expense::Report(..) | Expense::FilterReport(_) => {
+                Expense::Report(..) | Expense::FilterReport(_) | Expense::NotesReport(_) => {
                     CommandError::ReportsLimit { max, until }
                 }
             });
@@ -86,6 +103,48 @@ impl Apply for SpendBudget {
             cx.save(view, &key, &ContactedRecord::default());
         }
         Ok(())
+    }
+}
+
+impl Apply for CountMentions {
+    fn apply(
+        self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+    ) -> Result<ItemsAccepted, CommandError> {
+        let key = UserKeys::new(&self.user).recent_mentions();
+        let recent = key
+            .get(view)
+            .filter(|recent| is_current(recent.since, cx.at));
+        let mut recent = recent.unwrap_or(RecentMentions {
+            since: cx.at,
+            counts: BTreeMap::new(),
+        });
+
+        let mut accepted = Vec::with_capacity(self.mentioned.len());
+        for other in self.mentioned {
+            if read::contact(view, &self.user, &other).state == ContactState::Contact {
+                accepted.push(true);
+                continue;
+            }
+            let hash = xxh3_64(other.as_bytes());
+            let has_room = match recent.counts.get(&hash) {
+                Some(mentions) => *mentions < RECENT_MENTIONS_MAX,
+                None => recent.counts.len() < RECENTLY_MENTIONED_MAX,
+            };
+            let spend = SpendBudget {
+                user: self.user.clone(),
+                expense: Expense::Contacts(vec![other]),
+                per_day: self.new_contacts_per_day.into(),
+            };
+            let is_accepted = has_room && spend.apply(view, cx).is_ok();
+            if is_accepted {
+                *recent.counts.entry(hash).or_default() += 1;
+            }
+            accepted.push(is_accepted);
+        }
+        cx.save(view, &key, &recent);
+        Ok(ItemsAccepted { accepted })
     }
 }
 

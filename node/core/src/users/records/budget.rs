@@ -3,6 +3,8 @@
 //! A budget limits what a user does in a period of one day, such as writing to strangers or
 //! uploading. A stranger costs budget only once, which a [`ContactedRecord`] ensures.
 
+use std::collections::BTreeMap;
+
 use carillon_codec::{Decode, Encode};
 
 use crate::ids::{ConversationId, TimestampMs};
@@ -33,4 +35,13 @@ pub struct BudgetRecord {
     pub spent: u64,
     /// The last expense. None for contacts: each has a [`ContactedRecord`], which an erasure finds.
     pub last: Option<Expense>,
+}
+
+/// How often a user has mentioned others in posts and channels, without their contacts.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct RecentMentions {
+    /// When the period began.
+    pub since: TimestampMs,
+    /// The numbers since then, by the hash of the other user's id, which an erasure need not find.
+    pub counts: BTreeMap<u64, u32>,
 }

@@ -180,6 +180,7 @@ impl World {
             can_message: Some(Who::Everyone),
             expiry: None,
             first_attempt: None,
+            consenting: None,
         });
         match reply {
             Reply::Sent(sent) => Some(sent.seq),

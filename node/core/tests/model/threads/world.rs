@@ -8,9 +8,10 @@ use carillon_core::jobs::timers::Timer;
 use carillon_core::memory::MemoryView;
 use carillon_core::read::{self, Reader};
 use carillon_core::records::ShardClock;
+use carillon_core::threads::GUEST_KEPT_MS;
 use carillon_core::{
     ApplyContext, Command, ConversationId, MESSAGE_ID_EPOCH_MS, Reply, Seq, ShardId, SideEffect,
-    SlotRange, TimestampMs, apply, keys,
+    SlotRange, TimestampMs, UserId, apply, keys,
 };
 
 use super::oracle::{OWNER, Oracle, Parent};
@@ -18,6 +19,8 @@ use crate::baseline;
 use crate::due::all_due_timers;
 use crate::model::USERS;
 use crate::model::driver::user;
+
+const DAY_MS: i64 = 24 * 3_600_000;
 
 #[derive(Default)]
 pub struct World {
@@ -111,11 +114,32 @@ impl World {
         if let Some(thread) = thread.filter(|_| entry.countable) {
             let gets = |who: &u8| thread.replies_for(*who).any(|reply| reply.seq == seq);
             let expected = Vec::from_iter((0..USERS).filter(gets).map(user));
-            assert_eq!(deliver.users, expected, "the recipients of {seq} in {of}");
+            // A user who has left and returned may still get a mention, which the departure takes back.
+            let reply = thread
+                .replies
+                .iter()
+                .find(|reply| reply.seq == seq)
+                .expect("a reply");
+            let may_get = |who: &u8| gets(who) || (reply.mentions(*who) && thread.has(*who));
+            let allowed = Vec::from_iter((0..USERS).filter(may_get).map(user));
+            let is_within =
+                |some: &[UserId], all: &[UserId]| some.iter().all(|one| all.contains(one));
+            assert!(
+                is_within(&expected, &deliver.users),
+                "the recipients of {seq} in {of}: {:?} lack some of {expected:?}",
+                deliver.users
+            );
+            // The record of a user who has returned to the parent stays until its timer.
+            let has_lagging_timer = !all_due_timers(&self.view, self.now(), 1).timers.is_empty();
+            assert!(
+                is_within(&deliver.users, &allowed) || has_lagging_timer && entry.reached.is_some(),
+                "the recipients of {seq} in {of}: {:?} exceed {allowed:?}",
+                deliver.users
+            );
             let audience = read::LiveAudience::of(&self.view, of, seq, &entry).expect("a reply");
             let mut live = Vec::from_iter((0..USERS).map(user));
             live.retain(|who| audience.includes(&self.view, who));
-            assert_eq!(live, expected, "the live audience of {seq} in {of}");
+            assert_eq!(live, deliver.users, "the live audience of {seq} in {of}");
         }
         let command = if deliver.is_ordinary() && self.commands.is_multiple_of(2) {
             Command::from(DeliverRun {
@@ -146,7 +170,7 @@ impl World {
             let mut mentioned = post.mentioned.clone();
             mentioned.retain(|who| *who != OWNER && !post.is_deleted);
             for who in mentioned {
-                self.oracle.admit(index, who);
+                self.oracle.admit_guest(index, who, self.now());
             }
         }
         let command = Command::from(RunTimer { at, timer });
@@ -157,6 +181,18 @@ impl World {
 
     pub fn run_timers(&mut self) {
         while self.run_timer(0) {}
+    }
+
+    /// Runs the timers of the guests whose time has ended, on the day after it.
+    pub fn expire_guests(&mut self) {
+        for (at, timer) in all_due_timers(&self.view, self.now(), usize::MAX).timers {
+            if matches!(timer, Timer::CheckGuests(..)) {
+                self.accept(RunTimer { at, timer });
+            }
+        }
+        let today = self.now().0 / DAY_MS * DAY_MS;
+        self.oracle
+            .remove_guests(TimestampMs(today - GUEST_KEPT_MS));
     }
 
     /// Moves a user's read position, if they have a row.
@@ -213,12 +249,13 @@ impl World {
                 assert_eq!(counts, thread.unread(who), "user{who} in {id}");
                 let is_shown = row.is_member() && row.is_listed();
                 assert!(is_shown || counts == (0, 0), "user{who} cannot open {id}");
-                let is_member = thread.members.contains_key(&who);
-                assert!(is_member || !row.is_member(), "user{who} keeps {id}");
+                assert!(thread.has(who) || !row.is_member(), "user{who} keeps {id}");
             }
         }
         let threads = self.oracle.threads.iter();
-        let memberships: usize = threads.map(|thread| thread.members.len()).sum();
+        let memberships: usize = threads
+            .map(|thread| (0..USERS).filter(|who| thread.has(*who)).count())
+            .sum();
         assert_eq!(self.keys_of(keys::JOINED_THREAD), memberships);
     }
 

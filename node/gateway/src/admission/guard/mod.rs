@@ -237,12 +237,23 @@ fn take_permit(
         }
         // Application backends, operators and development mode: only their bytes are limited.
         Some(Ok(caller)) => {
-            let holder = match (caller, request.headers().get(USER_METADATA_KEY)) {
+            let (holder, class) = match (caller, request.headers().get(USER_METADATA_KEY)) {
                 // In development mode a user names themselves.
-                (Caller::Anyone, Some(user)) => Holder::User(user.as_bytes().into()),
-                _ => Holder::Connection(info.map_or(0, |info| info.connection().id())),
+                (Caller::Anyone, Some(user)) => {
+                    (Holder::User(user.as_bytes().into()), Class::Trusted)
+                }
+                // But a call with a tenant key counts for its user. A stream does so after its hello.
+                (Caller::Tenant(_, prefix), Some(user))
+                    if !kind.is_stream && user.as_bytes().starts_with(prefix.as_bytes()) =>
+                {
+                    (Holder::User(user.as_bytes().into()), Class::Call)
+                }
+                _ => (
+                    Holder::Connection(info.map_or(0, |info| info.connection().id())),
+                    Class::Trusted,
+                ),
             };
-            budgets.admit(holder, Class::Trusted, begin(Client::Trusted))?
+            budgets.admit(holder, class, begin(Client::Trusted))?
         }
     })
 }

@@ -200,9 +200,12 @@ fn has_phrase(message: &Document, phrase: &str, is_prefix: bool) -> bool {
     let searched = |position| phrase.iter().rfind(|word| word.position == position);
     let texts = std::iter::once(&message.text).chain(&message.file_names);
     texts.map(|text| words(text)).any(|words| {
-        (0..words.len()).any(|first| {
+        words.iter().map(|word| word.position).any(|first| {
             (0..count).all(|position| {
-                let searched = searched(position).expect("there is a word at each position");
+                // Punctuation has this position, and a phrase does not compare it.
+                let Some(searched) = searched(position) else {
+                    return true;
+                };
                 let is_last = position + 1 == count;
                 words.iter().any(|word| {
                     word.position == first + position

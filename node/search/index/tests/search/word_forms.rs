@@ -92,6 +92,26 @@ fn exact_forms_come_first_and_operators_keep_their_meaning() {
 }
 
 #[test]
+fn punctuation_parts_words_in_scripts_without_spaces() {
+    let texts = ["河南，京东", "去南京。", "南\n京", "タ、ワー", "서울. 맛집"];
+    let directory = tempfile::tempdir().expect("free disk space");
+    let index = index(directory.path(), &[], &texts);
+    let rows: [(&str, &[usize]); 5] = [
+        ("南京", &[1, 2]),
+        ("京东", &[0]),
+        ("\"河南，京东\"", &[0]),
+        ("タワー", &[]),
+        ("울맛", &[]),
+    ];
+    for (typed, expected) in rows {
+        let mut found = found(&index, &query(typed), &texts);
+        found.sort_by_key(|text| texts.iter().position(|known| known == text));
+        let expected = Vec::from_iter(expected.iter().map(|at| texts[*at]));
+        assert_eq!(found, expected, "{typed}");
+    }
+}
+
+#[test]
 fn tag_matches_only_as_a_whole_in_each_script() {
     let texts = [
         "#東京",

@@ -77,6 +77,7 @@ fn record(countable: bool) -> MessageRecord {
         deletes: None,
         reads: None,
         is_withheld: false,
+        reached: None,
         expires: None,
         is_unlisted: false,
         changed: None,

@@ -110,7 +110,7 @@ impl Export<'_> {
     ) -> Result<Option<HashSet<u64>>, ClientError> {
         let may_withhold =
             direct.kind == Kind::Direct && matches!(self.out, ExportWriter::Lines(_));
-        let other = direct.members.iter().find(|user| *user != self.user_id);
+        let other = direct.members.iter().find(|user| **user != self.user_id);
         let Some(other) = other.filter(|_| may_withhold) else {
             return Ok(None);
         };

@@ -12,12 +12,13 @@ use super::{Cluster, PROGRAM, left_out, messages};
 
 const PAGE: &str = include_str!("../../../../../../docs/backend/import-export.md");
 
-/// Runs all commands of the page, except those of other programs.
+/// Runs all commands of the page, except those of other programs, and those that need tenants.
 fn run_page(cluster: &Cluster) -> Result<()> {
     let blocks = PAGE.split("```sh\n").skip(1);
     let blocks = blocks.filter_map(|rest| rest.split("```").next());
     let lines = blocks.flat_map(str::lines).map(str::trim);
-    let lines: Vec<&str> = lines.filter(|line| !line.starts_with("duckdb")).collect();
+    let is_run = |line: &&str| !line.starts_with("duckdb") && !line.contains("--tenant");
+    let lines: Vec<&str> = lines.filter(is_run).collect();
     let programs = Path::new(PROGRAM).parent().context("no directory")?;
     let output = Command::new("sh")
         .args(["-exc", &lines.join("\n")])

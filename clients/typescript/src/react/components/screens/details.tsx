@@ -3,7 +3,7 @@
 // is the conversation's entry in the user's list. A direct conversation has an `otherId` and no `group`.
 import { useRef, useState } from "react";
 import type { ConversationRow, StateUpdate } from "../../../api.ts";
-import type { Conversation, ConversationUpdate, JoinRule } from "../../../contract.ts";
+import type { Conversation, ConversationUpdate, GroupPermission, JoinRule } from "../../../contract.ts";
 import {
   deleteConversation,
   leaveConversation,
@@ -76,6 +76,7 @@ export function DetailsDialog({ id, pageUrl, onSelect, onLeft, onClose }: Detail
         </p>
       )}
       {row && !isOutside && allows("UpdateConversationState") && <OwnState row={row} />}
+      {otherId && row && may.send && allows("UpdateConversation") && <DirectThreads id={id} />}
       <div className="carillon-section">
         {row && !isOutside && (
           <Command path={ICONS.pin} label={texts.pinnedMessages} onClick={() => setDialog("pins")} />
@@ -191,11 +192,29 @@ function OwnState({ row }: { row: ConversationRow }) {
   );
 }
 
+/** Whether the cluster has threads, and the app has not turned them off. */
+function useHasThreads() {
+  const { chat } = useEnvironment();
+  const allows = useAllows(chat);
+  return useStatus(chat).features.includes("threads") && allows("CONVERSATION_KIND_THREAD");
+}
+
+/** Each user of a direct conversation can turn its threads off. */
+function DirectThreads({ id }: { id: string }) {
+  const { chat, texts } = useEnvironment();
+  const rule = useConversation(chat, useHasThreads() ? id : undefined).value?.reply_permission;
+  const save = (on: boolean) =>
+    updateConversation(chat, id, {
+      reply_permission: on ? "GROUP_PERMISSION_EVERYONE" : "GROUP_PERMISSION_NOBODY",
+    });
+  return rule && <Switch label={texts.mayReply} value={rule !== "GROUP_PERMISSION_NOBODY"} save={save} />;
+}
+
 function GroupSettings({ id, group }: { id: string; group: Conversation }) {
   const { chat, texts, formats } = useEnvironment();
   const update = (update: ConversationUpdate) => updateConversation(chat, id, update);
   const { name, announcement, avatar_url, slow_mode_s = 0, join_rule = "JOIN_RULE_INVITE" } = group;
-  const hasThreads = useStatus(chat).features.includes("threads");
+  const hasThreads = useHasThreads();
   const isChannel = group.kind === "CONVERSATION_KIND_CHANNEL";
   // The fields keep their first values, so an untouched one must not undo another admin's change.
   const saved = useRef({ name, announcement });
@@ -245,6 +264,18 @@ function GroupSettings({ id, group }: { id: string; group: Conversation }) {
           ]}
           save={join_rule => update({ join_rule })}
         />
+        {hasThreads && group.reply_permission && (
+          <Choice<GroupPermission>
+            label={isChannel ? texts.mayComment : texts.mayReply}
+            value={group.reply_permission}
+            options={[
+              ["GROUP_PERMISSION_EVERYONE", texts.everyone],
+              ["GROUP_PERMISSION_ADMINS", texts.admins],
+              ["GROUP_PERMISSION_NOBODY", texts.nobody],
+            ]}
+            save={reply_permission => update({ reply_permission })}
+          />
+        )}
         <Choice
           label={texts.slowModeSetting}
           value={String(slow_mode_s)}
@@ -257,9 +288,6 @@ function GroupSettings({ id, group }: { id: string; group: Conversation }) {
       </div>
       <Section title={texts.onlyAdmins}>
         {onlyAdmins(texts.maySend, "send_permission")}
-        {hasThreads &&
-          group.reply_permission &&
-          onlyAdmins(isChannel ? texts.mayComment : texts.mayReply, "reply_permission")}
         {onlyAdmins(texts.addMembers, "add_members_permission")}
         {onlyAdmins(texts.mayMentionAll, "mention_all_permission")}
         {onlyAdmins(texts.mayListMembers, "list_members_permission")}

@@ -65,6 +65,7 @@ export const conversation: typeof english = {
 
   replyInThread: "الرد في سلسلة",
   replyCount: n => count(n, { one: "رد واحد", two: "ردان", few: "# ردود", many: "# ردًا", other: "# رد" }),
+  unreadReplies: n => `الردود غير المقروءة: ${n}`,
   thread: "سلسلة ردود",
   threadIn: parent => `سلسلة ردود في ${parent}`,
   threadTitle: (parent, root) => `${parent}: ${root}`,

@@ -78,6 +78,7 @@ export const screens: typeof english = {
   joinByInvitation: "المدعوون",
   joinOnRequest: "بطلب",
   everyone: "الجميع",
+  admins: "المشرفون فقط",
   nobody: "لا أحد",
   slowModeSetting: "الوضع البطيء",
   off: "متوقف",

@@ -46,6 +46,7 @@ export const conversation = {
 
   replyInThread: "Reply in thread",
   replyCount: (n: number) => count(n, { one: "# reply", other: "# replies" }),
+  unreadReplies: (n: number) => `${n} unread in threads`,
   thread: "Thread",
   threadIn: (parent: string) => `Thread in ${parent}`,
   threadTitle: (parent: string, root: string) => `${parent}: ${root}`,

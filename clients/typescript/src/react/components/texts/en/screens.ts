@@ -70,6 +70,7 @@ export const screens = {
   joinByInvitation: "Invited people",
   joinOnRequest: "On request",
   everyone: "Everyone",
+  admins: "Only admins",
   nobody: "Nobody",
   slowModeSetting: "Slow mode",
   off: "Off",

@@ -42,6 +42,7 @@ export const conversation: typeof english = {
 
   replyInThread: "在话题中回复",
   replyCount: n => `${n} 条回复`,
+  unreadReplies: n => `话题中有 ${n} 条未读`,
   thread: "话题",
   threadIn: parent => `${parent} 中的话题`,
   threadTitle: (parent, root) => `${parent}：${root}`,

@@ -67,6 +67,7 @@ export const screens: typeof english = {
   joinByInvitation: "受邀者",
   joinOnRequest: "需申请",
   everyone: "所有人",
+  admins: "仅管理员",
   nobody: "任何人都不可以",
   slowModeSetting: "慢速模式",
   off: "关闭",
