@@ -5,6 +5,7 @@
 import { Lexer, Marked, type MarkedToken, type Token, type Tokens } from "marked";
 import { createElement, Fragment, memo, type ReactNode } from "react";
 import { cut, limitClusters, safeLink } from "./markup.ts";
+import { SelectableText } from "./selection.tsx";
 
 /** Maximum nesting of elements. Deeper parts show as their source text, with the Markdown marks. */
 const DEPTH_MAX = 16;
@@ -49,14 +50,19 @@ function wordsOf(token: Partial<Tokens.Generic>): string {
   return /^(text|escape|strong|em|del|codespan|link|image)$/.test(token.type ?? "") ? words : ` ${words} `;
 }
 
+/**
+ * A browser's translation replaces text nodes, so a block that changes gets a new element. Code and tables keep
+ * their outer one, which the reader may have scrolled sideways.
+ */
+const keyOf = ({ type, raw }: Token, index: number) => `${index} ${/^(code|table)$/.test(type) ? type : raw}`;
+
 export const MarkdownView = memo(function MarkdownView(props: { text: string; withLinks: boolean }) {
   return (
-    <div className="carillon-text carillon-markdown" dir="auto">
-      {/* A browser's translation replaces text nodes, so a block that changes gets a new element. */}
+    <SelectableText className="carillon-text carillon-markdown">
       {parse(props.text).map((token, index) => (
-        <Fragment key={`${index} ${token.raw}`}>{render(token as MarkedToken, props.withLinks, 0)}</Fragment>
+        <Fragment key={keyOf(token, index)}>{render(token as MarkedToken, props.withLinks, 0)}</Fragment>
       ))}
-    </div>
+    </SelectableText>
   );
 });
 
@@ -93,7 +99,7 @@ function render(token: MarkedToken, withLinks: boolean, depth: number): ReactNod
       if (token.header.length * token.rows.length > token.raw.length) return token.raw;
       return (
         <table tabIndex={0}>
-          <tbody>{[token.header, ...token.rows].map(row)}</tbody>
+          <tbody key={token.raw}>{[token.header, ...token.rows].map(row)}</tbody>
         </table>
       );
     case "code":

@@ -16,6 +16,7 @@ import {
   withoutMarks,
   type Span,
 } from "./markup.ts";
+import { SelectableText } from "./selection.tsx";
 
 const LINKS = library(() => import("./links.ts"));
 const MARKDOWN_VIEW = library(() => import("./markdown-view.tsx"));
@@ -100,14 +101,14 @@ export function TextView({ text, styles = [], showMore, findLinks }: TextViewPro
   return (
     <>
       {/* A browser's translation replaces the nodes in this element, so each change gets a new one. */}
-      <div key={JSON.stringify([shown, spans])} className="carillon-text" dir="auto">
+      <SelectableText version={JSON.stringify([shown, spans])} className="carillon-text">
         {[...limited.matchAll(BLOCK)].map(({ 0: block, index }) => (
           <Fragment key={index}>
             {index > 0 && <div />}
             {renderRange(limited, index, index + block.length, spans)}
           </Fragment>
         ))}
-      </div>
+      </SelectableText>
       {shown !== text && <LinkButton label={showMore} onClick={() => setExpanded(true)} />}
     </>
   );
