@@ -1,8 +1,8 @@
 // The whole view of one conversation, with an optional thread beside it. A thread has the replies to one
 // message, its root, and the root's conversation is its parent. `threadRoot(id)` is unset for other ids, and
 // `parentOf(id)` returns them unchanged. A `seq` is a message's position.
-import { useCallback, useEffect, useMemo, useRef, useState } from "react";
-import type { DragEvent, ReactNode, RefObject } from "react";
+import { useCallback, useEffect, useImperativeHandle, useMemo, useRef, useState } from "react";
+import type { DragEvent, ReactNode, Ref, RefObject } from "react";
 import type { TimelineItem } from "../../api.ts";
 import { parentOf, threadId, threadRoot } from "../../ids.ts";
 import { useAllows } from "../messenger.ts";
@@ -18,13 +18,15 @@ export interface ConversationViewProps {
   id: string;
   /** Called with the next `id` when the user opens or closes a thread. Without it, the view keeps that state. */
   onSelect?: (id: string) => void;
-  /** The `seq` of a message to show and highlight, such as a search hit. */
+  /** The `seq` of a message to open at, such as a search hit. A new value acts like `scrollTo` of `ref`. */
   around?: number;
   /** Renders a header above the messages. `timeline.row` has the title and the picture. */
   renderHeader?: (timeline: LiveTimeline, scrollTo: (seq?: number) => void) => ReactNode;
   /** Whether the composer takes the focus when the conversation opens. Default: true. */
   autoFocus?: boolean;
   className?: string;
+  /** Its `scrollTo` jumps in the conversation or the thread that `id` names. */
+  ref?: Ref<TimelineHandle>;
 }
 
 /**
@@ -41,37 +43,29 @@ export function ConversationView(props: ConversationViewProps) {
 }
 
 /** Returns what is open: at first what the props name, and then what the user chooses. */
-function usePlace({ id, around }: ConversationViewProps) {
-  // `id` and `around` remember the props, to notice their change. `openId` is what is shown. `around` applies
-  // to the thread if `id` names one, and otherwise to the parent.
-  const given = { id, around, openId: id, threadAround: threadRoot(id) && around };
-  const [place, setPlace] = useState({ ...given, parentAround: threadRoot(id) ? undefined : around });
-
-  // State that is set during rendering makes React render again at once, so the old place never shows.
-  if (place.id !== id || place.around !== around) {
-    // The parent keeps its position while a thread opens or closes. A new id that is no thread, and has no
-    // `around`, means that it closes.
-    const stays = threadRoot(id) || (place.id !== id && !around);
-    setPlace({ ...given, parentAround: stays ? place.parentAround : around });
-  }
-  const open = useCallback(
-    (openId: string) => setPlace(now => ({ ...now, openId, threadAround: undefined })),
-    [],
-  );
-  return { ...place, open };
+function useOpenId({ id, around }: ConversationViewProps) {
+  // `id` and `around` remember the props, to notice their change.
+  const [shown, setShown] = useState({ id, around, openId: id });
+  // State that is set during rendering makes React render again at once, so the old thread never shows.
+  if (shown.id !== id || shown.around !== around) setShown({ id, around, openId: id });
+  const open = useCallback((openId: string) => setShown(now => ({ ...now, openId })), []);
+  return { openId: shown.openId, open };
 }
 
 /** A conversation, and beside it the open thread, if there is one. */
 function WithThread(props: ConversationViewProps) {
-  const { renderHeader, autoFocus = true, className = "" } = props;
+  const { id, around, renderHeader, autoFocus = true, className = "" } = props;
   const { texts } = useEnvironment();
-  const { openId, parentAround, threadAround, open } = usePlace(props);
+  const { openId, open } = useOpenId(props);
   const parentId = parentOf(openId);
   const root = threadRoot(openId);
   // Decided once: if the view starts with a thread, the thread's composer gets the focus.
   const [focusesParent] = useState(autoFocus && !root);
   const element = useRef<HTMLDivElement>(null);
   const messages = useRef<TimelineHandle>(null);
+  const replies = useRef<TimelineHandle>(null);
+  const named = threadRoot(id) ? replies : messages;
+  useImperativeHandle(props.ref, () => ({ scrollTo: async seq => named.current?.scrollTo(seq) }), [named]);
 
   // The ref keeps the callbacks stable, so that a new `onSelect` does not render all messages again.
   const onSelect = useRef(props.onSelect);
@@ -86,12 +80,19 @@ function WithThread(props: ConversationViewProps) {
     },
     [parentId, select],
   );
-  const close = () => {
+  const close = useCallback(() => {
     // A thread that the props have opened has no opener, but the focus must still return to the parent.
     opener.current ??= element.current;
     select(parentId);
-  };
-  const jumpTo = useCallback((seq: number) => void messages.current?.scrollTo(seq), []);
+  }, [parentId, select]);
+  const showInParent = useCallback(
+    (seq: number) => {
+      messages.current?.scrollTo(seq);
+      // In a narrow space the thread hides its parent, so it must close.
+      if (getComputedStyle(element.current!.firstElementChild!).visibility === "hidden") close();
+    },
+    [close],
+  );
 
   // When the thread closes, the focus returns to the element that has opened it.
   useEffect(() => {
@@ -113,19 +114,20 @@ function WithThread(props: ConversationViewProps) {
       <OpenConversation
         {...{ renderHeader, onThread, messages }}
         id={parentId}
-        around={parentAround}
+        around={id === parentId ? around : undefined}
         autoFocus={focusesParent}
       />
       {root && (
         <ThreadFrame key={openId} autoFocus={autoFocus || Boolean(opener.current)} onClose={close}>
           <OpenConversation
             id={openId}
-            around={threadAround}
+            around={id === openId ? around : undefined}
+            messages={replies}
             autoFocus={autoFocus || Boolean(opener.current)}
             renderHeader={timeline => (
               <>
                 <ThreadBar timeline={timeline} onClose={close} />
-                <ThreadRoot {...root} jumpTo={jumpTo} />
+                <ThreadRoot {...root} jumpTo={showInParent} />
               </>
             )}
           />
@@ -135,23 +137,28 @@ function WithThread(props: ConversationViewProps) {
   );
 }
 
-interface OpenConversationProps extends ConversationViewProps {
+interface OpenConversationProps extends Omit<ConversationViewProps, "ref"> {
   onThread?: (item: TimelineItem) => void;
-  messages?: RefObject<TimelineHandle | null>;
+  messages: RefObject<TimelineHandle | null>;
 }
 
 /** One timeline with its header and its composer: the parent's, or the thread's. */
 function OpenConversation(props: OpenConversationProps) {
-  const { id, around, renderHeader, autoFocus, onThread } = props;
+  const { id, around, renderHeader, autoFocus, onThread, messages } = props;
   const { chat, texts } = useEnvironment();
-  const timeline = useTimeline(chat, id, { around });
-  const ownMessages = useRef<TimelineHandle>(null);
-  const messages = props.messages ?? ownMessages;
+  // A later `around` is a jump in the open timeline, which keeps its elements and its unsent items.
+  const [opensAt] = useState(around);
+  const timeline = useTimeline(chat, id, { around: opensAt });
   const composer = useRef<ComposerHandle>(null);
   const [target, setTarget] = useState<ComposerTarget>();
   const allows = useAllows(chat);
   const hasMedia = useStatus(chat).features.includes("media") && allows("CreateUpload");
   const scrollTo = useCallback((seq?: number) => void messages.current?.scrollTo(seq), [messages]);
+  const shownAround = useRef(around);
+  useEffect(() => {
+    if (around && around !== shownAround.current) scrollTo(around);
+    shownAround.current = around;
+  }, [around, scrollTo]);
   const [dragging, setDragging] = useState(false);
   const onReply = useCallback((item: TimelineItem) => setTarget({ action: "reply", item }), [setTarget]);
   const onEdit = useCallback((item: TimelineItem) => setTarget({ action: "edit", item }), [setTarget]);
@@ -178,7 +185,7 @@ function OpenConversation(props: OpenConversationProps) {
       <TimelineView
         ref={messages}
         timeline={timeline}
-        around={around}
+        around={opensAt}
         onReply={onReply}
         onEdit={onEdit}
         onThread={onThread}

@@ -12,6 +12,7 @@ import { useEnvironment } from "./context.tsx";
 import { useEscape } from "./hooks.ts";
 import { IconButton, ICONS } from "./icons.tsx";
 import { Item } from "./message.tsx";
+import { LinkButton } from "./text.tsx";
 
 /**
  * The elements that close something of their own with Escape. The composer's field has these attributes while
@@ -121,6 +122,7 @@ export function ThreadRoot(props: { conversation: string; seq: number; jumpTo(se
       ) : (
         <div className="carillon-system">{parent.loading ? texts.loading : texts.unavailableMessage}</div>
       )}
+      {item && <LinkButton label={texts.showInConversation} onClick={() => jumpTo(seq)} />}
       {dialog}
     </div>
   );

@@ -31,7 +31,7 @@ export interface TimelineHandle {
 export interface TimelineViewProps {
   /** The result of `useTimeline`. */
   timeline: LiveTimeline;
-  /** The `seq` to show first, as given to `useTimeline`. Default: the first unread message, or the end. */
+  /** The `seq` to open at, as given to `useTimeline`. Default: the first unread message, or the end. */
   around?: number;
   /** Without these functions, messages have no such buttons. */
   onReply?: (item: TimelineItem) => void;
@@ -67,7 +67,7 @@ function OpenTimeline({ timeline, around, onReply, onEdit, onThread, ref }: Time
   /** The message that had the focus last. It stays rendered, because its menu may be open. */
   const [currentId, setCurrentId] = useState<string>();
   const scrolling = useScrolling(timeline, around, currentId);
-  const { scroller, virtualizer, scrollTo, topItem } = scrolling;
+  const { scroller, scrollTo, topItem } = scrolling;
   const { source, dialog, ...change } = useCommands(timeline, {
     jumpTo: scrollTo,
     onReply,
@@ -82,15 +82,19 @@ function OpenTimeline({ timeline, around, onReply, onEdit, onThread, ref }: Time
 
   function renderEmpty() {
     if (loading) return <EmptyState kind="loading" text={texts.loading} />;
-    if (isRetrying || state !== "online") return <EmptyState kind="offline" text={texts.notLoaded} />;
+    if (isOffline) return <EmptyState kind="offline" text={texts.notLoaded} />;
     return <EmptyState kind="messages" text={texts.noMessages} />;
   }
 
   // The SDK retries a transient error, so it is shown as the offline state and not as an error.
   const isRetrying = timeline.error?.isTransient;
+  const isOffline = isRetrying || state !== "online";
   // The composer's place tells an invited user why there are no messages.
   const isInvited = permissions.sendDenied === "invited";
   const error = change.error ?? (isRetrying || isInvited ? undefined : timeline.error);
+  // Without a sign, the first item would look like the start of the conversation.
+  const lacksOlder =
+    scrolling.first === 0 && (loading || timeline.hasOlder || isRetrying) && !error && !isInvited;
 
   return (
     <>
@@ -99,10 +103,17 @@ function OpenTimeline({ timeline, around, onReply, onEdit, onThread, ref }: Time
           {texts.error(error)}
         </p>
       )}
-      {topItem && daysBetween(topItem.sentAtMs, Date.now()) > 0 && (
-        <div className="carillon-top-day">
-          <span>{formats.day(topItem.sentAtMs)}</span>
+      {lacksOlder ? (
+        <div className="carillon-top-day" role="status">
+          <span>{isOffline && !loading ? texts.notLoaded : texts.loading}</span>
         </div>
+      ) : (
+        topItem &&
+        daysBetween(topItem.sentAtMs, Date.now()) > 0 && (
+          <div className="carillon-top-day">
+            <span>{formats.day(topItem.sentAtMs)}</span>
+          </div>
+        )
       )}
       {/* Scrolling adds elements, too, so the log is silent and `Announcement` speaks for it. */}
       <div
@@ -116,15 +127,14 @@ function OpenTimeline({ timeline, around, onReply, onEdit, onThread, ref }: Time
         onKeyDown={moveFocus}
       >
         {!items.length && !error && !isInvited && renderEmpty()}
-        <div className="carillon-items" style={{ height: virtualizer.getTotalSize() }} hidden={!items.length}>
-          {scrolling.visible.map(({ key, index, start }) => (
+        <div ref={scrolling.list} className="carillon-items" hidden={!items.length}>
+          {scrolling.rendered.map(index => (
             <div
-              key={key}
-              ref={virtualizer.measureElement}
+              key={items[index]!.id}
+              ref={scrolling.observe}
               className="carillon-item"
-              style={{ top: start }}
               data-index={index}
-              data-current={key === currentId}
+              data-current={items[index]!.id === currentId}
               onFocus={() => setCurrentId(items[index]!.id)}
             >
               <Entry {...{ timeline, scrolling, source, index }} />

@@ -70,6 +70,7 @@ export const conversation: typeof english = {
   threadIn: parent => `سلسلة ردود في ${parent}`,
   threadTitle: (parent, root) => `${parent}: ${root}`,
   threadRoot: "الرسالة الأولى في السلسلة",
+  showInConversation: "عرض في المحادثة",
   followThread: "متابعة",
   unfollowThread: "إلغاء المتابعة",
   closeThread: "إغلاق السلسلة",

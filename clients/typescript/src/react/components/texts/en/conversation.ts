@@ -51,6 +51,7 @@ export const conversation = {
   threadIn: (parent: string) => `Thread in ${parent}`,
   threadTitle: (parent: string, root: string) => `${parent}: ${root}`,
   threadRoot: "First message of the thread",
+  showInConversation: "Show in the conversation",
   followThread: "Follow",
   unfollowThread: "Unfollow",
   closeThread: "Close the thread",

@@ -47,6 +47,7 @@ export const conversation: typeof english = {
   threadIn: parent => `${parent} 中的话题`,
   threadTitle: (parent, root) => `${parent}：${root}`,
   threadRoot: "话题的第一条消息",
+  showInConversation: "在会话中查看",
   followThread: "关注",
   unfollowThread: "取消关注",
   closeThread: "关闭话题",
