@@ -97,6 +97,10 @@ class Mix:
         words = "some words that wrap " * self.random.choice([0, 0, 3, 12])
         return f"message {self.count}. {words}" + "\nline" * self.random.choice([0, 0, 1, 6])
 
+    def seqs(self) -> dict[str, int]:
+        stored = self.writer.call("ListMessages", conversation_id=self.chat, page_size=500)["messages"]
+        return {one["content"]["text"].strip(): one["seq"] for one in stored if "content" in one}
+
     def follow(self) -> None:
         if self.watch != "end":
             self.look(None)
@@ -115,14 +119,13 @@ class Mix:
             self.writer.say(self.chat, self.text())
         self.page.sees(".carillon-row-preview", f"message {self.count}.")
         if self.watch == "end":
-            self.page.sees(".carillon-text", f"message {self.count}.")
+            self.page.wait_for(f"!!{with_text('.carillon-text', f'message {self.count}.')}", True)
 
     def edit(self) -> None:
         shown = (
             "[...document.querySelectorAll('[data-own=false] .carillon-text')].map(one => one.textContent)"
         )
-        stored = self.writer.call("ListMessages", conversation_id=self.chat, page_size=500)["messages"]
-        seqs = {one["content"]["text"].strip(): one["seq"] for one in stored if "content" in one}
+        seqs = self.seqs()
         if texts := [text for text in self.page.run(shown) if text in seqs]:
             old = texts[int(self.random.random() * len(texts))]
             content = {"text": self.text()}
@@ -158,7 +161,8 @@ class Mix:
             writing = pool.submit(lambda: [self.writer.say(self.chat, text) for text in others])
             self.page.press("Enter")
             writing.result()
-        self.page.wait_for(f"!!{with_text('[data-own=true]', f'message {self.count}.')} && showsEnd()", True)
+        wait_until(lambda: own.strip() in self.seqs(), own)
+        self.page.wait_for("showsEnd()", True)
         self.page.shows("[data-delivery=sending], [data-delivery=queued]")
         self.look("end")
         self.arrivals()
@@ -170,7 +174,7 @@ class Mix:
             return
         self.page.click_on("chosen.querySelector('time')")
         self.page.click_on(f"chosen.querySelector('{labelled('More actions')}')")
-        self.page.sees("[role=menuitem]")
+        self.page.wait_for("document.activeElement.role", "menuitem")
         self.look("anchor")
         self.arrivals()
         if watch == "end":
