@@ -18,7 +18,14 @@ export function navigate({ id, seq }: Route, { replace = false } = {}) {
   else location.assign(hash);
 }
 
-export const open = (id: string, seq?: number) => navigate({ id, seq });
+/** Has the event `repeat` when the user opens the address that is open already. No `hashchange` follows then. */
+export const routeEvents = new EventTarget();
+
+export function open(id: string, seq?: number) {
+  const before = location.hash;
+  navigate({ id, seq });
+  if (location.hash === before) routeEvents.dispatchEvent(new Event("repeat"));
+}
 
 function subscribe(listener: () => void) {
   addEventListener("hashchange", listener);

@@ -28,6 +28,10 @@ def test_search_jumps_to_old_message_and_button_returns(alice, bob, visit):
     page.sees(TEXTS, "message 41.")
     page.click(labelled("Go to the newest message"))
     page.sees(TEXTS, "message 299.")
+    page.click(".carillon-results mark")
+    page.sees("[data-highlighted=true]", "lighthouse")
+    page.click(labelled("Go to the newest message"))
+    page.sees(TEXTS, "message 299.")
 
     bob.say(f"@{alice.id}", "that one", reply_to_seq=11)
     page.click(".carillon-reply", "message 10.")
