@@ -99,6 +99,28 @@ PARTS = """
     }
     createRoot(document.getElementById("root")!).render(<StrictMode><App /></StrictMode>);
 """
+# A feed in Arabic with its own part for posts, or a conversation in the flat layout.
+LAYOUTS = """
+    import { openChat } from "@carillon/client";
+    import { ARABIC } from "@carillon/client/react/ar";
+    import { ChatProvider, ConversationView } from "@carillon/client/react/components";
+    import { useFeed } from "@carillon/client/react/feed";
+    import { DefaultPost, FeedView, type PostProps } from "@carillon/client/react/social";
+    import "@carillon/client/react/styles.css";
+    import "@carillon/client/react/social.css";
+    import { createRoot } from "react-dom/client";
+    const { user = "", id } = Object.fromEntries(new URLSearchParams(location.search));
+    const chat = await openChat({ endpoints: ["http://127.0.0.1:7801"], user });
+    const Post = (props: PostProps) => <DefaultPost {...props}><q>{props.item.text}</q></DefaultPost>;
+    const Feed = () => <FeedView feed={useFeed(chat)} />;
+    createRoot(document.getElementById("root")!).render(id ? (
+      <ChatProvider chat={chat} layout="flat">
+        <main style={{ position: "fixed", inset: 0 }}>
+          <ConversationView id={id} renderHeader={() => <h1>Team</h1>} />
+        </main>
+      </ChatProvider>
+    ) : <ChatProvider chat={chat} texts={ARABIC} parts={{ Post }}><Feed /></ChatProvider>);
+"""
 TUTORIAL_LINES_MAX = 99
 # The options of Vite's template for React with TypeScript.
 COMPILER_OPTIONS = {
@@ -247,6 +269,37 @@ def test_hooks_show_feed_and_search_results(site, projects, alice, bob, visit):
         page.shows(".post", "First light")
         bob.say(f"posts:{bob.id}", "Sunset")
         page.shows(".post", "Sunset", "First light")
+
+
+@pytest.fixture(scope="module")
+def layouts_app(site, projects) -> pathlib.Path:
+    return build(projects / "layouts", {"main.tsx": LAYOUTS}, site.nodes[0].web)
+
+
+def test_feed_has_its_own_part_and_language_and_loads_older_posts(layouts_app, alice, visit):
+    alice.say_many((f"posts:{alice.id}", f"post {number}.") for number in range(60))
+    with serve(layouts_app) as url:
+        page = visit(f"{url}?user={alice.id}")
+        page.sees(".carillon-feed:dir(rtl) q", "post 59.")
+        page.wait_for(f"{element('.carillon-post-buttons button')}.textContent.trim()", "إعجاب")
+        page.run("scrollTo(0, document.body.scrollHeight)")
+        page.wait_for("document.querySelectorAll('q').length", 60)
+
+
+def test_flat_layout_starts_all_messages_at_one_side_with_their_senders(layouts_app, alice, bob, visit):
+    seq = bob.say(f"@{alice.id}", "Lunch?")
+    bob.say(f"@{alice.id}", "There is a new place around the corner, and it has a garden. " * 3)
+    alice.say(f"@{bob.id}", "Yes!", reply_to_seq=seq)
+    with serve(layouts_app) as url:
+        page = visit(f"{url}?user={alice.id}&id=@{bob.id}")
+        page.shows("button.carillon-sender", "Bob", "Alice")
+        page.shows(".carillon-avatar", "B", "A")
+        page.act("garden", "Reply")
+        page.send("At noon")
+        page.sees("[data-delivery=sent] .carillon-text", "At noon")
+        sides = "[...document.querySelectorAll('.carillon-text')].map(one => one.getBoundingClientRect().x)"
+        assert len(set(page.run(sides))) == 1
+        page.check_accessibility()
 
 
 def test_web_chat_compiles_as_a_copy_in_a_vite_project(projects):

@@ -2,6 +2,7 @@ import type { Texts } from "./components/texts.ts";
 import { conversation } from "./components/texts/ar/conversation.ts";
 import { errors } from "./components/texts/ar/errors.ts";
 import { screens } from "./components/texts/ar/screens.ts";
+import { social } from "./components/texts/ar/social.ts";
 import { describeErrors } from "./components/texts/errors.ts";
 
 /** The texts of the components in Arabic, for `ChatProvider`. */
@@ -10,5 +11,6 @@ export const ARABIC: Texts = {
   dir: "rtl",
   ...conversation,
   ...screens,
+  ...social,
   error: describeErrors(errors, "ar"),
 };

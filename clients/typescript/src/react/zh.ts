@@ -2,6 +2,7 @@ import type { Texts } from "./components/texts.ts";
 import { conversation } from "./components/texts/zh/conversation.ts";
 import { errors } from "./components/texts/zh/errors.ts";
 import { screens } from "./components/texts/zh/screens.ts";
+import { social } from "./components/texts/zh/social.ts";
 import { describeErrors } from "./components/texts/errors.ts";
 
 /** The texts of the components in Simplified Chinese, for `ChatProvider`. */
@@ -10,5 +11,6 @@ export const CHINESE: Texts = {
   dir: "ltr",
   ...conversation,
   ...screens,
+  ...social,
   error: describeErrors(errors, "zh-Hans"),
 };

@@ -7,7 +7,6 @@ import { useMemo, useState, type ReactNode } from "react";
 import type { Chat, Timeline, TimelineItem } from "../../api.ts";
 import { hideMessages, pinMessage, unpinMessage, type Permissions } from "../../messenger/index.ts";
 import { usePermissions } from "../permissions.ts";
-import type { LiveTimeline } from "../views.ts";
 import { useEnvironment } from "./context.tsx";
 import { EmojiButton } from "./emoji.tsx";
 import { IconButton, ICONS } from "./icons.tsx";
@@ -51,11 +50,10 @@ export interface MessageDialog {
   item: TimelineItem;
 }
 
+type Changes = Pick<Timeline, "id" | "react" | "unreact" | "delete" | "retry" | "discard" | "stop">;
+
 /** What the commands of all messages share. It keeps its identity, so that messages render rarely. */
-export interface CommandSource extends Pick<
-  Timeline,
-  "id" | "react" | "unreact" | "delete" | "retry" | "discard" | "stop"
-> {
+export interface CommandSource extends Changes {
   chat: Chat;
   permissions: Permissions;
   jumpTo(seq: number): void;
@@ -71,7 +69,7 @@ type Handlers = Pick<CommandSource, "jumpTo"> &
   Partial<Pick<CommandSource, "onReply" | "onEdit" | "onThread">>;
 
 /** Returns the source of a timeline's commands, their open dialog, and the error of the last one. */
-export function useCommands(timeline: LiveTimeline, { jumpTo, onReply, onEdit, onThread }: Handlers) {
+export function useCommands(timeline: Changes, { jumpTo, onReply, onEdit, onThread }: Handlers) {
   const { chat } = useEnvironment();
   const { id, react, unreact, delete: remove, retry, discard, stop } = timeline;
   const permissions = usePermissions(chat, id);

@@ -13,6 +13,8 @@ interface Presentation {
   texts?: Partial<Texts>;
   /** The language of dates, sizes and lists, such as "de". Default: that of `texts`, else the browser's. */
   locale?: string;
+  /** `flat` shows all messages at the same side, with name and picture. Default: `bubbles`. */
+  layout?: "bubbles" | "flat";
   /** Your components in place of ours. Define them outside of a component, or they lose their state. */
   parts?: Partial<Parts>;
   /** The hosts whose pictures load without a click, such as "cdn.example.com". Uploads always load. */
@@ -33,7 +35,7 @@ interface Opening extends OpenChatOptions {
 /** Either an open `chat`, or the options with which the provider opens and closes one. */
 export type ChatProviderProps = Presentation & ({ chat: Chat } | Opening);
 
-interface Environment extends Pick<Presentation, "renderAttachment"> {
+interface Environment extends Pick<Presentation, "layout" | "renderAttachment"> {
   chat: Chat;
   texts: Texts;
   formats: Formats;
@@ -41,13 +43,14 @@ interface Environment extends Pick<Presentation, "renderAttachment"> {
   mediaHosts: readonly string[];
 }
 
-const Context = createContext<Environment | undefined>(undefined);
+export const Context = createContext<Environment | undefined>(undefined);
 
 /** Gives the components inside of it their chat, their language and their parts. */
 export function ChatProvider(props: ChatProviderProps) {
   const {
     texts: replaced,
     locale,
+    layout,
     parts: given,
     mediaHosts: hosts,
     renderAttachment,
@@ -65,8 +68,8 @@ export function ChatProvider(props: ChatProviderProps) {
   const parts = useUnchanged(given ?? {});
   const mediaHosts = useUnchanged(hosts ?? []);
   const value = useMemo(
-    () => chat && { chat, texts, formats, parts, mediaHosts, renderAttachment },
-    [chat, texts, formats, parts, mediaHosts, renderAttachment],
+    () => chat && { chat, texts, formats, layout, parts, mediaHosts, renderAttachment },
+    [chat, texts, formats, layout, parts, mediaHosts, renderAttachment],
   );
   if (value) return <Context value={value}>{children}</Context>;
   if (!opened.error) return loading;

@@ -58,7 +58,7 @@ const SystemLine = ({ item }: { item: TimelineItem }) => (
 /** The sender's picture, the bubble, the reactions and the toolbar. `children` replace the bubble. */
 export function DefaultMessage({ children, ...props }: MessageProps & { children?: ReactNode }) {
   const { item, commands, first, withSender, highlighted } = props;
-  const { chat, parts } = useEnvironment();
+  const { chat, layout, parts } = useEnvironment();
   const { MessageActions = DefaultMessageActions } = parts;
   const { content, delivery, own } = item;
   const mentioned = !own && (content?.mentions_all || content?.mentioned_user_ids?.includes(chat.user));
@@ -68,6 +68,7 @@ export function DefaultMessage({ children, ...props }: MessageProps & { children
     <article
       className="carillon-message"
       tabIndex={-1}
+      data-layout={layout}
       data-own={own}
       data-first={first}
       data-delivery={delivery.state}
@@ -75,7 +76,7 @@ export function DefaultMessage({ children, ...props }: MessageProps & { children
       data-mentioned={mentioned}
       data-highlighted={highlighted}
     >
-      {withSender && !own && (
+      {(layout === "flat" || (withSender && !own)) && (
         <span className="carillon-message-avatar" onClick={first ? commands.showSender : undefined}>
           {first && <Avatar name={item.senderName} userId={item.sender} picture={item.senderPicture} />}
         </span>
@@ -120,11 +121,11 @@ export function MessageContent({ item }: { item: TimelineItem }) {
 
 /** All that the default bubble holds: the sender, a quotation, the content, the time and the delivery state. */
 export function BubbleContent({ item, commands, first, withSender, readCount }: MessageProps) {
-  const { texts, formats } = useEnvironment();
+  const { texts, formats, layout } = useEnvironment();
   const { content, own } = item;
   const name = useDistinctName(item.sender, item.senderName);
   // A name that is not shown is still rendered, hidden, for screen readers.
-  const showsName = withSender && !own && first;
+  const showsName = first && (layout === "flat" || (withSender && !own));
 
   return (
     <>
@@ -134,7 +135,9 @@ export function BubbleContent({ item, commands, first, withSender, readCount }: 
             {name}
           </button>
         ) : (
-          <bdi className={showsName ? "carillon-sender" : "carillon-hidden"}>{own ? texts.you : name}</bdi>
+          <bdi className={showsName ? "carillon-sender" : "carillon-hidden"}>
+            {own && !showsName ? texts.you : name}
+          </bdi>
         )}
         {content?.reply_to_seq ? <Quotation item={item} commands={commands} /> : null}
         <MessageContent item={item} />
@@ -199,7 +202,7 @@ function DeliverySign({ item: { delivery }, readCount }: { item: TimelineItem; r
   );
 }
 
-function Reactions({ item: { reactions }, commands: { react, unreact } }: MessageActionsProps) {
+export function Reactions({ item: { reactions }, commands: { react, unreact } }: MessageActionsProps) {
   if (!reactions.length) return null;
   return (
     <div className="carillon-reactions">
@@ -268,7 +271,7 @@ function PartialStatus({ item: { partial }, commands: { stop } }: MessageActions
   );
 }
 
-function Rejection({ item: { delivery }, commands }: MessageActionsProps) {
+export function Rejection({ item: { delivery }, commands }: MessageActionsProps) {
   const { texts } = useEnvironment();
   if (delivery.state !== "rejected") return null;
   return (

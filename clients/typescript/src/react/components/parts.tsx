@@ -3,6 +3,7 @@
 // An app passes its parts to `ChatProvider`. Each component reads them from there, and falls back to its
 // default.
 import { Component, type ComponentType, type ReactNode } from "react";
+import type { PostProps } from "../social/post.tsx";
 import type { MessageActionsProps } from "./actions.tsx";
 import type { AvatarProps } from "./avatar.tsx";
 import type { ComposerButtonsProps } from "./composer-buttons.tsx";
@@ -21,11 +22,13 @@ export interface Parts {
   ComposerButtons: ComponentType<ComposerButtonsProps>;
   EmojiPicker: ComponentType<EmojiPickerProps>;
   EmptyState: ComponentType<EmptyStateProps>;
+  /** Its default is in @carillon/client/react/social. */
+  Post?: ComponentType<PostProps>;
 }
 
 export interface EmptyStateProps {
   /** What is empty. With `loading` and `offline`, that is not known yet. */
-  kind: "conversations" | "archive" | "messages" | "loading" | "offline";
+  kind: "conversations" | "archive" | "messages" | "posts" | "loading" | "offline";
   /** The default text. */
   text: string;
 }

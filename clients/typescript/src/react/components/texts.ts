@@ -1,6 +1,7 @@
 import { conversation } from "./texts/en/conversation.ts";
 import { errors } from "./texts/en/errors.ts";
 import { screens } from "./texts/en/screens.ts";
+import type { SocialTexts } from "./texts/en/social.ts";
 import { describeErrors } from "./texts/errors.ts";
 
 /** The default texts of the components. `ChatProvider` takes replacements, or another language. */
@@ -15,4 +16,5 @@ export const ENGLISH = {
   error: describeErrors(errors),
 };
 
-export type Texts = typeof ENGLISH;
+/** The texts of feeds are optional, and English by default. */
+export type Texts = typeof ENGLISH & Partial<SocialTexts>;
