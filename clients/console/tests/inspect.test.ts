@@ -130,6 +130,20 @@ test("a question takes names, and asks if one has several meanings", async () =>
   await checkScreen(page, "choice");
   await button(page, "Design crew g8").click();
   await see(page, "carillon explain g8");
+
+  // A slow cluster answers with empty pages. The seventh waits for the test.
+  await group("g9", "ann", ["u7"], { name: "Far crew" });
+  const { promise: isReleased, resolve: release } = Promise.withResolvers<void>();
+  let pages = 0;
+  await page.route("**/SearchGroups", async route => {
+    if (++pages < 7) return route.fulfill({ json: { next_page_token: "more" } });
+    await isReleased;
+    await route.continue({ postData: JSON.stringify({ query: "Far crew" }) });
+  });
+  await ask("Far crew");
+  await see(page, "Still looking for");
+  release();
+  await see(page, "carillon explain g9");
 });
 
 test("a rejected send comes before an older message", async () => {

@@ -191,6 +191,9 @@ impl Timeline {
 
     /// Stores the draft for all devices. An empty text deletes it. A draft above 4,096 bytes, or one
     /// that the cluster rejects, stays on this device.
+    ///
+    /// It never replaces a draft of another device that this one has not shown. Each device then keeps
+    /// its own text.
     pub async fn set_draft(&self, text: &str) -> Result<()> {
         let text = text.to_owned();
         self.change(Action::Draft { text }).await

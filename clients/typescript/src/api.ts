@@ -223,8 +223,12 @@ export interface Timeline extends View<TimelineSnapshot> {
   unreact(seq: number, reaction: string): Promise<void>;
   /** Moves the read position forward to `seq`. Default: through the newest item of the window. */
   markRead(seq?: number): Promise<void>;
-  /** Stores a draft for all devices; "" deletes it. Sending does not. Over 4,096 bytes it stays on this device. */
-  setDraft(text: string, options?: { replyTo?: number }): Promise<void>;
+  /**
+   * Stores a draft for all devices; "" deletes it. Sending does not. It stays on this device if it has over
+   * 4,096 bytes, or if another device has changed the draft meanwhile. If your field does not follow `draft`,
+   * pass as `replacesAtMs` the `updated_at_ms` of the last draft that it has shown, or 0.
+   */
+  setDraft(text: string, options?: { replyTo?: number; replacesAtMs?: number }): Promise<void>;
   /** Tells the others that the user types, or has stopped. Call it for each key: it limits its rate. */
   setTyping(typing?: boolean): void;
   /** Asks the sender of a partial item to stop writing. Does nothing for other items. */

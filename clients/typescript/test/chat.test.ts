@@ -1,5 +1,6 @@
 // What the scenarios of clients/conformance do not cover, against a real node.
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
+import { flush } from "../src/bot/index.ts";
 import { randomId } from "../src/ids.ts";
 import {
   direct,
@@ -235,6 +236,61 @@ describe("outbox", () => {
       (await tamper(store, async records => (await records.outbox(id))[0]?.rejection))[0];
     await expect.poll(rejection, POLL).toBeDefined();
     await until(timeline, ({ draft }) => draft?.text === "hel");
+  });
+
+  /** A phone with an open timeline, and the calls of the same user's laptop. */
+  async function withDrafts() {
+    const { alice, id, say } = users();
+    await say("hello");
+    const phone = await open(alice);
+    const timeline = phone.timeline(id);
+    await until(timeline, ({ row }) => row);
+    const laptop = cluster.as(alice);
+    return {
+      phone,
+      timeline,
+      writeOnLaptop: (text: string) =>
+        laptop("UpdateConversationState", { conversation_id: id, draft: { text } }),
+      async expectDrafts(ofCluster: string, ofPhone: string) {
+        await flush(phone);
+        const { conversations } = await laptop("ListConversations", {});
+        expect(conversations![0]!.state!.draft?.text ?? "").toBe(ofCluster);
+        await until(timeline, ({ draft }) => (draft?.text ?? "") === ofPhone);
+      },
+    };
+  }
+
+  test("both drafts stay when a device returns with an older one", async () => {
+    const { phone, timeline, writeOnLaptop, expectDrafts } = await withDrafts();
+    await phone.suspend();
+    await timeline.setDraft("Hi");
+    await writeOnLaptop("A long draft");
+    phone.resume();
+    await expectDrafts("A long draft", "Hi");
+    await timeline.setDraft("Hi there");
+    await expectDrafts("A long draft", "Hi there");
+
+    // The user sends the text. Only then does the phone show the laptop's draft, and may change it.
+    await timeline.setDraft("");
+    await expectDrafts("A long draft", "A long draft");
+    await timeline.setDraft("Shorter");
+    await expectDrafts("Shorter", "Shorter");
+  });
+
+  test("a draft replaces the device's own one whose response was lost", async () => {
+    const { phone, timeline, expectDrafts } = await withDrafts();
+    const { fetch } = globalThis;
+    const spy = vi.spyOn(globalThis, "fetch").mockImplementation(async (url, request) => {
+      if (!String(url).endsWith("/UpdateConversationState")) return fetch(url, request);
+      spy.mockRestore();
+      // The next key comes before the cluster's report of the first text.
+      await timeline.setDraft("One, two");
+      await fetch(url, request);
+      throw new TypeError("the response is lost");
+    });
+    await timeline.setDraft("One");
+    await flush(phone);
+    await expectDrafts("One, two", "One, two");
   });
 
   test("an upload that breaks is repeated, and costs the user's budget once", async () => {

@@ -10,7 +10,6 @@ import { deviceOf } from "../src/internals.ts";
 import { memoryStore } from "../src/memory.ts";
 import { permissionsOf, type PermissionFacts } from "../src/messenger/index.ts";
 import { describeNotification } from "../src/push/texts.ts";
-import { nestThreads } from "../src/react/components/nesting.ts";
 import { storeDelivery, storePage } from "../src/store/history.ts";
 import { dropPositions, enqueue } from "../src/store/outbox.ts";
 import { migrate } from "../src/store/versions.ts";
@@ -182,13 +181,6 @@ test("the store keeps no copy of a repost's original", async () => {
     return records.message("posts:bob", 1);
   });
   expect(stored?.content?.attachments).toEqual([{ repost }]);
-});
-
-test("threads follow their parent, or keep their place without it", () => {
-  const ids = ["thread:1,posts:ann", THREAD, "news", "team", "thread:7,team"];
-  const { rows, nestedIds } = nestThreads(ids.map(id => toRow({ conversation_id: id }, 0)));
-  expect(rows.map(row => row.id)).toEqual([ids[0], "team", THREAD, "thread:7,team", "news"]);
-  expect([...nestedIds]).toEqual([THREAD, "thread:7,team"]);
 });
 
 test("readers comment if the rule and the cluster allow it", () => {

@@ -15,6 +15,7 @@ import {
   describeSize,
   useChat,
   useDistinctName,
+  useUnnamedTitle,
 } from "@carillon/client/react/components";
 import { useState } from "react";
 import { ICONS } from "./icons.ts";
@@ -48,7 +49,9 @@ export function Header({
   // The cluster does not tell a former member the group's name.
   const isOutside = usePermissions(chat, id).sendDenied === "not_member";
   // So a listed conversation that has only its id as a name gets a general title instead.
-  const title = useDistinctName(otherId, row && isOutside && known === id ? texts.formerGroup : known);
+  const isFormer = row && isOutside && known === id;
+  const unnamed = useUnnamedTitle((row ?? group) && !row?.summary.name && !group?.name ? id : undefined);
+  const title = useDistinctName(otherId, isFormer ? texts.formerGroup : (unnamed ?? known));
 
   function subtitle() {
     if (status.state !== "online") return describeStatus(status, texts);

@@ -167,6 +167,27 @@ def test_files_form_one_message_with_grid_and_viewer(alice, bob, visit, tmp_path
     right.wait_for("document.activeElement.ariaLabel", "150.png")
 
 
+def test_back_closes_the_top_dialog_and_then_the_conversation(alice, bob, visit):
+    image = {"media": {"url": "https://127.0.0.1:1/a.png", "mime_type": "image/png"}}
+    bob.say(alice.create_group("Team", bob), "Look", attachments=[{"fallback": "Sea", "image": image}])
+    page = open_group(visit, alice, "Team")
+    page.resize(360, 640)
+    page.click(".carillon-consent")
+    page.click(labelled("Sea"))
+    page.sees(".carillon-viewer")
+    page.run("history.back()")
+    page.shows(".carillon-dialog")
+    page.sees(TEXTS, "Look")
+
+    # A dialog that closes in another way costs no further step.
+    page.click(labelled("Details"))
+    page.sees(".carillon-dialog")
+    page.press("Escape")
+    page.shows(".carillon-dialog")
+    page.run("history.back()")
+    page.wait_for("location.hash", "#none")
+
+
 def test_video_plays_on_while_its_message_is_out_of_the_window(alice, bob, visit):
     sound = silence()
     upload = bob.call("CreateUpload", mime_type="audio/wav", size_bytes=len(sound))

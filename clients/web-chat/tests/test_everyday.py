@@ -66,6 +66,20 @@ def test_draft_that_another_tab_sends_leaves_this_one(alice, bob, visit):
     first.wait_for(f"{INPUT}.value", "")
 
 
+def test_send_spares_a_draft_that_the_field_has_not_shown(alice, bob, visit):
+    bob.say(f"@{alice.id}", "hello")
+    page = visit(f"{alice.url}&with={bob.id}")
+    page.type(".carillon-input", "Hi")
+    wait_until(lambda: "'Hi'" in str(alice.call("ListConversations")), "the draft")
+    alice.call("UpdateConversationState", conversation_id=f"@{bob.id}", draft={"text": "A long draft"})
+    page.shows(".carillon-row-preview", "A long draft")
+    page.write(" there")
+    page.shows(".carillon-row-preview", "Hi there")
+    page.press("Enter")
+    page.shows(SENT, "hello", "Hi there")
+    page.shows(".carillon-row-preview", "A long draft")
+
+
 def test_messages_stay_unread_behind_a_dialog(alice, bob, visit):
     alice.say(f"@{bob.id}", "hello")
     page = open_group(visit, alice, "Bob")

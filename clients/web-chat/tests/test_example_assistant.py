@@ -90,3 +90,8 @@ def test_assistant_streams_its_answer_and_stops(visit, model):
         page.send("Thanks.")
         model.requests.get(timeout=WAIT_S).write("You are welcome.", "stop")
         page.sees(f"{FINISHED} p", "You are welcome.")
+
+        # The assistant would not answer in a thread.
+        page.act("You are welcome.", "More actions")
+        page.sees("[role=menuitem]", "Reply")
+        assert page.count("[aria-label='Reply in thread']") == 0

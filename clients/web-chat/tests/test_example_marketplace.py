@@ -7,7 +7,7 @@ import urllib.request
 import pytest
 
 from examples import run_example, save_picture
-from page import with_text
+from page import labelled, with_text
 
 
 def call_as_bob(node_url: str, method: str, body: dict) -> dict:
@@ -36,6 +36,14 @@ def test_buyer_and_seller_chat_about_an_order_that_only_the_shop_changes(visit):
         bob.wait_for("document.querySelector('.order button').textContent", "Chat")
         save_picture(bob, "marketplace")
 
+        # A reply in a thread counts for its order.
+        bob.act("packing it", "Reply in thread")
+        bob.type(".carillon-thread .carillon-input", "Cancel my order")
+        bob.press("Enter")
+        sam.shows(".carillon-replies .carillon-badge", "1")
+        sam.shows(".order button", "Chat (1)")
+        bob.click(labelled("Close the thread"))
+
         # A menu and its dialog take clicks inside of the drawer.
         sam.act("this week?", "Forward")
         sam.sees(".carillon-dialog", "Forward")
@@ -49,7 +57,8 @@ def test_buyer_and_seller_chat_about_an_order_that_only_the_shop_changes(visit):
         bob.sees(".carillon-entry", "Sam")
         assert not bob.run(f"Boolean({with_text('button', 'Add members')})")
 
-        (order,) = call_as_bob(app.node_url, "ListConversations", {})["conversations"]
+        orders = {"filter": "CONVERSATION_FILTER_WITHOUT_THREADS"}
+        (order,) = call_as_bob(app.node_url, "ListConversations", orders)["conversations"]
         for to, attributes in [("@sam", {}), (order["conversation_id"], {"status": "refunded"})]:
             content = {"text": "Hi", "attributes": attributes}
             forged = {"conversation_id": to, "client_message_id": "forged", "content": content}

@@ -1,5 +1,7 @@
 """Markdown of people and of bots, and an answer that does not end."""
 
+from browser import element
+from page import labelled
 from servers import wait_until
 from test_web_chat import stored_texts
 
@@ -53,3 +55,18 @@ def test_answer_is_interrupted_until_its_bot_answers_again(alice, bob, visit):
     bob.call("SendMessage", conversation_id=f"@{alice.id}", content={"text": "Second"}, **answer)
     page.sees(".carillon-message", "Second")
     assert page.count("[data-partial]") == 0
+
+
+def test_code_scrolls_has_colours_and_is_copied(alice, bob, visit):
+    code = f'def greet():\n\n    return "{"hello " * 40}"  # long'
+    bob.say(f"@{alice.id}", f"Try this:\n```python\n{code}\n```", markdown=True)
+    page = visit(f"{alice.url}&with={bob.id}")
+    page.sees("[data-token=keyword]", "def")
+    block = element(".carillon-code-block")
+    assert page.run(f"[{block}.textContent, {block}.scrollWidth > {block}.clientWidth]") == [code, True]
+    page.run("navigator.clipboard.writeText = async text => void (window.copied = text); 0")
+    page.click(labelled("Copy the code"))
+    page.wait_for("window.copied", code)
+    page.send("```js\nconst typed = 1;\n```")
+    page.sees("[data-own=true] [data-token=keyword]", "const")
+    page.check_accessibility()

@@ -5,10 +5,11 @@ from test_screens import in_group
 
 PANEL = ".carillon-thread"
 REPLIES = f"{PANEL} [role=log] [data-delivery=sent] .carillon-text"
+LISTS = ".carillon-list .carillon-tabs button"
 FOLLOW = ".carillon-thread-bar .carillon-link-button"
 
 
-def test_reply_opens_a_panel_and_a_row_below_the_parent(alice, bob, visit):
+def test_reply_opens_a_panel_and_a_row_in_the_list_of_threads(alice, bob, visit):
     group = bob.create_group("Team", alice)
     thread = f"thread:{bob.say(group, 'Lunch?')},{group}"
     page = in_group(visit, alice, group)
@@ -20,7 +21,8 @@ def test_reply_opens_a_panel_and_a_row_below_the_parent(alice, bob, visit):
     page.press("Enter")
     page.shows(REPLIES, "At noon")
     page.shows(FOLLOW, "Unfollow")
-    page.shows(".carillon-row-title", "Team", "Lunch?")
+    page.sees(LISTS, "Threads")
+    page.shows(".carillon-row-title", "Team")
     page.check_accessibility()
 
     page.load()
@@ -30,14 +32,20 @@ def test_reply_opens_a_panel_and_a_row_below_the_parent(alice, bob, visit):
     page.shows(PANEL)
     bob.say(thread, "Fine")
     page.sees(".carillon-replies", "2 replies")
-    page.shows(".carillon-row:has(.carillon-row-thread) .carillon-badge", "1")
+    page.shows(".carillon-replies .carillon-badge", "1")
+    page.shows(f"{LISTS} .carillon-badge", "1")
     page.shows(labelled("1 unread in threads"), "1")
+    page.check_accessibility()
+    page.click(LISTS, "Threads")
+    page.shows(".carillon-row-title", "Team: Lunch?")
     page.click(".carillon-row", "Fine")
     page.shows(REPLIES, "At noon", "Fine")
-    page.shows(".carillon-row:has(.carillon-row-thread) .carillon-badge")
-    page.shows(labelled("1 unread in threads"))
+    page.shows(".carillon-badge")
     page.click(FOLLOW, "Unfollow")
+    page.shows(".carillon-row-title")
+    page.click(LISTS, "Conversations")
     page.shows(".carillon-row-title", "Team")
+    page.shows(labelled("1 unread in threads"))
 
 
 def test_reader_of_a_channel_watches_and_comments_on_a_phone(alice, bob, visit):
@@ -53,7 +61,7 @@ def test_reader_of_a_channel_watches_and_comments_on_a_phone(alice, bob, visit):
     bob.say(thread, "Second floor")
     page.shows(REPLIES, "Second floor")
     page.shows(FOLLOW, "Follow")
-    assert page.count(".carillon-row-thread") == 0
+    assert page.count(LISTS) == 0
     page.send("Congratulations")
     page.shows(REPLIES, "Second floor", "Congratulations")
     page.check_accessibility()
@@ -71,6 +79,7 @@ def test_guest_has_a_row_and_can_follow(alice, bob, visit):
     bob.call("SendMessage", conversation_id=thread, client_message_id="mention", content=content)
     page = in_group(visit, alice, channel)
     page.resize(1300, 700)
+    page.click(LISTS, "Threads")
     page.click(".carillon-row", "Have you seen this?")
     page.shows(FOLLOW, "Follow", "Unfollow")
     page.click(FOLLOW, "Follow")

@@ -10,6 +10,7 @@ import { PRODUCTS, SELLER } from "./products.ts";
 const user = new URLSearchParams(location.search).get("as") ?? "bob";
 const chat = await openChat({ endpoints: [import.meta.env.VITE_CARILLON_URL], user });
 const statusOf = (order: ConversationRow) => order.summary.attributes?.status;
+const unreadOf = (order: ConversationRow) => order.unread + order.unreadReplies;
 const texts: Partial<Texts> = { attributesChanged: (_, { status }) => `The order is now ${status}` };
 
 async function askShop(action: "buy" | "ship", id: string) {
@@ -44,7 +45,7 @@ function Drawer({ order, open }: { order: ConversationRow; open: (id?: string) =
 
 function Shop() {
   const [archived, setArchived] = useState(false);
-  const { rows, hasMore, loadMore } = useConversations(chat, { archived });
+  const { rows, hasMore, loadMore } = useConversations(chat, { archived, filter: "withoutThreads" });
   const orders = rows.filter(statusOf); // a user's notes are a conversation, too
   const [openId, open] = useState<string>();
   const opened = orders.find(({ id }) => id === openId);
@@ -70,7 +71,7 @@ function Shop() {
         <p key={order.id} className="line order">
           <b>{order.title}</b>
           <span className="status">{statusOf(order)}</span>
-          <button onClick={() => open(order.id)}>Chat{order.unread > 0 && ` (${order.unread})`}</button>
+          <button onClick={() => open(order.id)}>Chat{unreadOf(order) > 0 && ` (${unreadOf(order)})`}</button>
         </p>
       ))}
       {hasMore && <button onClick={() => loadMore()}>Older orders</button>}

@@ -7,7 +7,7 @@ import type { ShardLocation } from "../contract/v1.ts";
 import { useUrlQuery } from "../location.ts";
 import { Button, Field, Named, NodeLink, ShardLink, valuesOf, type Tone } from "../ui/blocks.tsx";
 import { sh, words } from "../ui/format.ts";
-import { meaningsOf, type Meaning } from "./names.ts";
+import { meaningsOf, type Meanings } from "./names.ts";
 
 /** How often the few polled lists, such as recent errors, are fetched. The audit log counts each call. */
 export const WATCH_MS = 5_000;
@@ -62,24 +62,29 @@ export function UrlForm({ submit, children }: { submit: string; children: ReactN
   }, [JSON.stringify(values)]);
 
   const may = useMay();
-  const [question, setQuestion] = useState<{ text: string; meanings: Meaning[]; choose(id: string): void }>();
+  const [question, setQuestion] = useState<Meanings & { text: string; choose(id: string): void }>();
+  /** Counts the calls of `apply`, so that a new one ends the search of the last. */
+  const runs = useRef(0);
 
   /**
    * Turns each changed input into an id, and asks if it has several meanings. `chosen` has the ids so far.
    */
   async function apply(chosen: Record<string, string> = {}) {
     const typed = JSON.stringify(valuesOf(form.current!));
+    const run = ++runs.current;
     setQuestion(undefined);
     for (const [name, value] of Object.entries(valuesOf(form.current!))) {
       const text = value.trim();
       if (name in chosen || text === (values[name] ?? "")) continue;
       // An input that takes no user or group, or that the person may not search, has its text as the only id.
-      const meanings = await meaningsOf(name, text, may);
-      // The person has left or typed during the search, so its result is stale.
-      if (!form.current || JSON.stringify(valuesOf(form.current)) !== typed) return;
-      if (meanings.length !== 1)
-        return setQuestion({ text, meanings, choose: id => apply({ ...chosen, [name]: id }) });
-      chosen[name] = meanings[0]!.id!;
+      for await (const { meanings, state } of meaningsOf(name, text, may)) {
+        // The person has left, typed or chosen during the search, so its result is stale.
+        if (!form.current || JSON.stringify(valuesOf(form.current)) !== typed || run !== runs.current) return;
+        if (state === "complete" && meanings.length === 1) chosen[name] = meanings[0]!.id!;
+        else setQuestion({ text, meanings, state, choose: id => apply({ ...chosen, [name]: id }) });
+      }
+      if (!(name in chosen)) return;
+      setQuestion(undefined);
     }
     // An unchanged URL would cause no read, so the button refreshes instead.
     if (Object.entries(chosen).every(([name, id]) => id === values[name])) void refresh();
@@ -97,9 +102,7 @@ export function UrlForm({ submit, children }: { submit: string; children: ReactN
       <Button type="submit">{submit}</Button>
       {question && (
         <div className="row" role="status" style={{ width: "100%" }}>
-          {question.meanings.length
-            ? `Which “${question.text}”?`
-            : `Nothing has the name “${question.text}”.`}
+          {describeSearch(question.text, question)}
           {question.meanings.map(one => (
             <Button key={one.id} onClick={() => question.choose(one.id!)}>
               {!one.name && "The id "}
@@ -110,6 +113,13 @@ export function UrlForm({ submit, children }: { submit: string; children: ReactN
       )}
     </form>
   );
+}
+
+function describeSearch(text: string, { meanings, state }: Meanings) {
+  if (state === "running") return `Still looking for “${text}”…`;
+  if (state === "stopped")
+    return `The search for “${text}” has not looked everywhere. Try again, or use the id.`;
+  return meanings.length ? `Which “${text}”?` : `Nothing has the name “${text}”.`;
 }
 
 /** A `<select>`. `options` has the labels by their values. */
@@ -166,6 +176,15 @@ export function useFilteredPages<M extends Method>(
   }, [isSearching, query.isFetching, pages.length]);
   // Until the first match, the page shows its placeholder instead of "nothing found".
   return isSearching && emptyPages === pages.length ? { ...query, data: undefined } : query;
+}
+
+/** Stands for an empty list of `useFilteredPages`. Its `children` say that nothing matches, once that is known. */
+export function NoMatch({ query, children }: { query: { hasNextPage: boolean }; children: ReactNode }) {
+  return query.hasNextPage ? (
+    <p className="muted">Nothing so far. The search has not looked everywhere.</p>
+  ) : (
+    children
+  );
 }
 
 /** Where a user or a conversation is stored. Its id hashes to a slot, and a shard holds a range of slots. */

@@ -5,7 +5,7 @@
 import { ScrollText } from "lucide-react";
 import { useMemo } from "react";
 import { now } from "../api.ts";
-import { Choice, flags, PERIODS, secondsOf, UrlForm, useFilteredPages } from "../chat/parts.tsx";
+import { Choice, flags, NoMatch, PERIODS, secondsOf, UrlForm, useFilteredPages } from "../chat/parts.tsx";
 import { href, useUrlQuery } from "../location.ts";
 import { Badge, Card, Command, Empty, Field, Loaded, Page, Time } from "../ui/blocks.tsx";
 import { count, sum } from "../ui/format.ts";
@@ -40,7 +40,11 @@ export function AuditPage() {
               rows={pages.flatMap(page => page.records ?? [])}
               // The table shows all loaded rows. `More` below loads further pages from the cluster.
               step={Infinity}
-              empty={<Empty icon={ScrollText} title="No record matches" />}
+              empty={
+                <NoMatch query={query}>
+                  <Empty icon={ScrollText} title="No record matches" />
+                </NoMatch>
+              }
               columns={[
                 {
                   title: "What",

@@ -12,7 +12,7 @@ import { Search, Users } from "lucide-react";
 import { now, useMay, usePages } from "../api.ts";
 import { MessageView, moderatorUploads, UploadsContext } from "../chat/content.tsx";
 import { RecentErrors } from "../chat/errors.tsx";
-import { Choice, flags, enumWords, PERIODS, Place, Refresh, secondsOf } from "../chat/parts.tsx";
+import { Choice, enumWords, flags, NoMatch, PERIODS, Place, Refresh, secondsOf } from "../chat/parts.tsx";
 import { UrlForm, useFilteredPages } from "../chat/parts.tsx";
 import { deletion } from "../chat/sanctions.tsx";
 import type { Conversation, InspectConversationResponse, Member, Message } from "../contract/v1.ts";
@@ -62,7 +62,11 @@ function Groups() {
             <Table
               label="Groups"
               rows={pages.flatMap(page => page.groups ?? [])}
-              empty={<Empty icon={Search} title="No group found" />}
+              empty={
+                <NoMatch query={query}>
+                  <Empty icon={Search} title="No group found" />
+                </NoMatch>
+              }
               columns={[
                 {
                   title: "Conversation",

@@ -17,7 +17,7 @@ import {
   UploadsContext,
   Written,
 } from "../chat/content.tsx";
-import { Choice, enumWords, Refresh, UrlForm, useFilteredPages, Verdict } from "../chat/parts.tsx";
+import { Choice, enumWords, NoMatch, Refresh, UrlForm, useFilteredPages, Verdict } from "../chat/parts.tsx";
 import { ban, deletion } from "../chat/sanctions.tsx";
 import type { Report, ReportReason, ReportResolution, ResolveReportResponse } from "../contract/v1.ts";
 import { href, navigate, useId, useUrlQuery } from "../location.ts";
@@ -111,9 +111,11 @@ export function ReportsPage() {
               <Loaded query={linked}>{() => null}</Loaded>
             ) : (
               <div className="card">
-                <Empty icon={CircleCheck} title={state ? "No decided reports" : "Nothing to decide"}>
-                  Refresh to look for new reports.
-                </Empty>
+                <NoMatch query={query}>
+                  <Empty icon={CircleCheck} title={state ? "No decided reports" : "Nothing to decide"}>
+                    Refresh to look for new reports.
+                  </Empty>
+                </NoMatch>
               </div>
             )}
           </div>

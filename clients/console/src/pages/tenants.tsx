@@ -4,7 +4,7 @@
 // name in the URL, the page lists the tenants. Only the command line erases one.
 import { Building2, User } from "lucide-react";
 import { useCall, usePages } from "../api.ts";
-import { enumWords, Refresh, useFilteredPages, WATCH_MS } from "../chat/parts.tsx";
+import { enumWords, NoMatch, Refresh, useFilteredPages, WATCH_MS } from "../chat/parts.tsx";
 import type { Tenant, TenantErasure } from "../contract/v1.ts";
 import { href, useId } from "../location.ts";
 import { Action } from "../ui/action.tsx";
@@ -159,7 +159,11 @@ function Users({ name }: { name: string }) {
             label="Users"
             rows={pages.flatMap(page => page.users ?? [])}
             step={Infinity}
-            empty={<Empty icon={User} title="No user" />}
+            empty={
+              <NoMatch query={query}>
+                <Empty icon={User} title="No user" />
+              </NoMatch>
+            }
             columns={USER_COLUMNS}
           />
         )}

@@ -9,7 +9,7 @@
 import { BellOff, Search, Smartphone } from "lucide-react";
 import { now, useCall, useMay } from "../api.ts";
 import { PushAnswer, RecentErrors } from "../chat/errors.tsx";
-import { enumWords, Place, Refresh, UrlForm, useFilteredPages, Verdict } from "../chat/parts.tsx";
+import { enumWords, NoMatch, Place, Refresh, UrlForm, useFilteredPages, Verdict } from "../chat/parts.tsx";
 import { ban, deletionFrom } from "../chat/sanctions.tsx";
 import type { InspectUserResponse, User } from "../contract/v1.ts";
 import { href, to, useId, useUrlQuery } from "../location.ts";
@@ -56,7 +56,11 @@ function Users() {
             <Table
               label="Users"
               rows={pages.flatMap(page => page.users ?? [])}
-              empty={<Empty icon={Search} title="No profile found" />}
+              empty={
+                <NoMatch query={query}>
+                  <Empty icon={Search} title="No profile found" />
+                </NoMatch>
+              }
               columns={USER_COLUMNS}
             />
           )}

@@ -64,6 +64,8 @@ pub(crate) enum Request {
         conversation: String,
         action: Action,
         key: IdempotencyKey,
+        /// For a draft: the version that it replaces. Without one, it replaces any.
+        replaces_draft_at_ms: Option<i64>,
     },
 }
 
@@ -83,8 +85,10 @@ pub(crate) enum Response {
     Changed {
         revision: u64,
     },
-    /// The read position or the draft is stored.
+    /// The read position is stored.
     Stored,
+    /// The draft that the cluster has after a write. It may be that of another device.
+    Draft(Option<v1::Draft>),
 }
 
 #[derive(Debug)]

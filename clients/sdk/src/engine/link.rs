@@ -197,8 +197,12 @@ impl Engine {
             Event::Connected {
                 clock_offset_ms,
                 history_generation,
+                features,
                 ..
-            } => self.session_connected(session, clock_offset_ms, history_generation),
+            } => {
+                self.has_draft_versions = features.iter().any(|name| name == "draft_versions");
+                self.session_connected(session, clock_offset_ms, history_generation);
+            }
             Event::Disconnected { error, .. } => {
                 self.link = Link::Started(session);
                 self.status = Status::Offline {

@@ -14,6 +14,7 @@
 //! Each module below adds the methods of one topic to [`Engine`].
 
 mod change;
+mod drafts;
 mod events;
 mod feeds;
 mod fetch;
@@ -118,6 +119,8 @@ pub(crate) struct Engine {
     status_sender: Option<watch::Sender<Status>>,
     /// The number of streams so far.
     connections: u64,
+    /// Whether the cluster of the last stream has the feature `draft_versions`.
+    has_draft_versions: bool,
     progress: watch::Sender<Progress>,
     incoming: IncomingQueue,
     /// The progress of reading the conversation list from the cluster.
@@ -162,6 +165,7 @@ impl Engine {
             status: Status::Connecting,
             status_sender: Some(status_sender),
             connections: 0,
+            has_draft_versions: false,
             progress: watch::Sender::new(Progress {
                 status: Status::Connecting,
                 connections: 0,
@@ -197,7 +201,7 @@ impl Engine {
         self.saved_account = self.account.clone();
         let entries = self.store.outbox()?.into_iter();
         self.outbox = entries
-            .map(|(at, entry)| (at, Pending::new(entry)))
+            .map(|(at, entry)| (at, Pending::stored(entry)))
             .collect();
         self.incoming = IncomingQueue::load(&self.store)?;
         self.invalidate_items(|_| true);

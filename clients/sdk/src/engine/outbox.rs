@@ -49,11 +49,13 @@ pub(super) struct Pending {
     pub(super) failed_uploads: u32,
     /// Whether this is a draft that the cluster does not take. It stays until the next one.
     pub(super) is_local: bool,
+    /// Whether an attempt may have reached the cluster, also one from before a restart.
+    pub(super) may_be_sent: bool,
     /// Set after `RETRY_TOO_OLD`, when the cluster can no longer detect a duplicate. The engine
     /// then searches the conversation for the message, and has not found it through this `seq`.
     pub(super) searched_seq: Option<u64>,
     /// Whether the cluster has reported the user's state during the attempt. That state may be
-    /// newer than this entry, so a confirmed draft then does not overwrite it.
+    /// newer than the response to a draft, which then does not overwrite it.
     pub(super) is_state_replaced: bool,
 }
 
@@ -64,6 +66,7 @@ impl Pending {
         Self {
             entry,
             is_local,
+            may_be_sent: false,
             failed_uploads: 0,
             retry: Retry::default(),
             key: IdempotencyKey::default(),
@@ -71,6 +74,14 @@ impl Pending {
             lost_uploads: 0,
             searched_seq: None,
             is_state_replaced: false,
+        }
+    }
+
+    /// Wraps an entry from the store, whose earlier attempts are not known.
+    pub(super) fn stored(entry: OutboxEntry) -> Self {
+        Self {
+            may_be_sent: true,
+            ..Self::new(entry)
         }
     }
 
@@ -274,9 +285,11 @@ impl Engine {
 
         // A newer read position or draft replaces those that wait.
         let kind = std::mem::discriminant(&action);
+        let unconfirmed = self.unconfirmed_draft(&id);
         let replaced = self.entries_of(&id).filter(|(position, pending)| {
             let is_same_kind = std::mem::discriminant(&pending.entry.action) == kind;
-            change::is_state(&action) && is_same_kind && !self.is_in_flight(*position)
+            let waits = !self.is_in_flight(*position) && Some(*position) != unconfirmed;
+            change::is_state(&action) && is_same_kind && waits
         });
         let replaced: Vec<_> = replaced.map(|(position, _)| position).collect();
         // Add before removing, so that a failure leaves the older value in the outbox.
@@ -343,6 +356,10 @@ impl Engine {
         let entry = OutboxEntry {
             conversation: id.to_owned(),
             written_at_ms: self.clock.now.unix_ms,
+            replaces_draft_at_ms: match action {
+                Action::Draft { .. } => self.replaced_draft_ms(id)?,
+                _ => None,
+            },
             action,
         };
         let position = self.store.save_entry(None, &entry)?;

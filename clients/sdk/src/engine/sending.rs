@@ -14,7 +14,7 @@
 
 use std::collections::HashSet;
 
-use carillon_client::ConversationId;
+use carillon_client::{ConversationId, IdempotencyKey};
 use carillon_proto::v1;
 use carillon_proto::v1::attachment::Kind;
 use carillon_proto::v1::list_messages_request::Start;
@@ -174,12 +174,14 @@ impl Engine {
                 conversation: conversation.clone(),
                 action: entry.action.clone(),
                 key: key.clone(),
+                replaces_draft_at_ms: (entry.replaces_draft_at_ms)
+                    .filter(|_| self.has_draft_versions),
             }
         };
 
         self.outbox
             .entry(position)
-            .and_modify(|pending| pending.is_state_replaced = false);
+            .and_modify(|pending| (pending.is_state_replaced, pending.may_be_sent) = (false, true));
         self.touch(&conversation);
         self.request(Purpose::Outbox(position), request);
         Ok(())
@@ -221,7 +223,7 @@ impl Engine {
         let Some(pending) = self.outbox.get_mut(&position) else {
             return Ok(());
         };
-        let (entry, is_state_replaced) = (pending.entry.clone(), pending.is_state_replaced);
+        let entry = pending.entry.clone();
         let id = entry.conversation.as_str();
 
         let response = match result {
@@ -244,18 +246,14 @@ impl Engine {
                 self.message_sent(position, id, outgoing, sent)
             }
             (Response::Changed { revision }, _) => self.message_changed(position, &entry, revision),
+            (Response::Draft(kept), _) => self.draft_answered(position, kept),
             _ => {
-                // The entry has set a state, such as a draft. A state that the cluster has reported
-                // meanwhile may be newer, so it stays. If it is older, another report follows.
-                // A read position only moves forward, so it is always safe to apply.
-                let is_current =
-                    !is_state_replaced || matches!(entry.action, Action::MarkRead { .. });
+                // A read position only moves forward, so it is safe to apply to a newer row, too.
                 match self.store.row(id)? {
-                    Some(mut row) if is_current => {
+                    Some(mut row) => {
                         change::apply_to_row(&entry, &mut row);
                         self.save_row(row)?;
                     }
-                    Some(_) => {}
                     None => self.list_sync.mark_stale(),
                 }
                 self.remove_entry(position)
@@ -364,6 +362,12 @@ impl Engine {
 
         // An earlier attempt has succeeded, and the inbox brings its effect.
         if error.reason == "ALREADY_APPLIED" {
+            // Only a response tells whether the cluster has taken a draft, so that goes again.
+            if self.has_draft_versions && pending.entry.replaces_draft_at_ms.is_some() {
+                pending.key = IdempotencyKey::default();
+                pending.retry.fail(&self.clock, &mut self.random);
+                return Ok(());
+            }
             return self.remove_entry(position);
         }
 
@@ -401,7 +405,7 @@ impl Engine {
     }
 
     /// Whether an entry is the newest draft of its conversation, and has a text.
-    fn is_last_draft(&self, position: u64) -> bool {
+    pub(super) fn is_last_draft(&self, position: u64) -> bool {
         let Some(Pending { entry, .. }) = self.outbox.get(&position) else {
             return false;
         };

@@ -70,6 +70,8 @@ pub(super) struct OpenConversation {
     pub(super) typing: BTreeMap<String, u64>,
     /// The uptime from which the user's next key sends an event.
     pub(super) typing_due_ms: Option<u64>,
+    /// The version of the last draft that the cluster has taken from this device; 0: none.
+    pub(super) own_draft_ms: i64,
     pub(super) receipts: BTreeMap<String, v1::Receipt>,
     /// Whether the engine has decided on this connection about reading the receipts.
     pub(super) has_receipts: bool,

@@ -267,7 +267,11 @@ impl Context {
                 conversation,
                 action,
                 key,
-            } => self.send_action(conversation, action, key).await?,
+                replaces_draft_at_ms,
+            } => {
+                self.send_action(conversation, action, key, replaces_draft_at_ms)
+                    .await?
+            }
         })
     }
 
@@ -277,6 +281,7 @@ impl Context {
         conversation_id: String,
         action: Action,
         key: IdempotencyKey,
+        replaces_draft_at_ms: Option<i64>,
     ) -> Result<Response> {
         let cluster = &self.cluster;
 
@@ -312,10 +317,11 @@ impl Context {
                 let request = v1::UpdateConversationStateRequest {
                     conversation_id,
                     draft,
+                    replaces_draft_at_ms,
                     ..Default::default()
                 };
-                cluster.call_with_key(request, key).await?;
-                return Ok(Response::Stored);
+                let state = cluster.call_with_key(request, key).await?.state;
+                return Ok(Response::Draft(state.and_then(|state| state.draft)));
             }
             Action::Edit { seq, content } => {
                 let request = v1::EditMessageRequest {

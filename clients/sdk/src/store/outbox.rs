@@ -1,7 +1,8 @@
 //! The stored outbox: the actions of the user that the cluster has not confirmed.
 //!
 //! All kinds of actions share the columns `seq`, `text` and `body`. For a message, `text` has one word for
-//! each of its files, and one for each small version of a picture.
+//! each of its files, and one for each small version of a picture. For a draft, `seq` is one more than
+//! the version that it replaces, or 0 if that is not known.
 //!
 //! The columns, by index: 0 `position`, 1 `conversation`, 2 `written_at_ms`, 3 `kind`, 4 `seq`, 5
 //! `text`, 6 `body`, and 7 to 9 the reason, the message and `until_ms` of a rejection. The position
@@ -87,6 +88,9 @@ impl Preview {
 pub(crate) struct OutboxEntry {
     pub(crate) conversation: String,
     pub(crate) written_at_ms: i64,
+    /// For a draft: the `updated_at_ms` of the cluster's draft that it replaces, or 0 for none.
+    /// Older releases have not stored it.
+    pub(crate) replaces_draft_at_ms: Option<i64>,
     pub(crate) action: Action,
 }
 
@@ -94,10 +98,17 @@ impl Store {
     /// Returns all entries with their positions, in the order in which they were written.
     pub(crate) fn outbox(&self) -> Result<Vec<(u64, OutboxEntry)>> {
         self.all("SELECT * FROM outbox ORDER BY position", [], |row| {
+            let action = action(row)?;
             let entry = OutboxEntry {
                 conversation: row.get(1)?,
                 written_at_ms: row.get(2)?,
-                action: action(row)?,
+                replaces_draft_at_ms: match action {
+                    Action::Draft { .. } => {
+                        row.get::<_, u64>(4)?.checked_sub(1).map(u64::cast_signed)
+                    }
+                    _ => None,
+                },
+                action,
             };
             Ok((row.get(0)?, entry))
         })
@@ -125,7 +136,10 @@ impl Store {
             Action::React { seq, reaction } => ("react", *seq, reaction.as_str(), Vec::new()),
             Action::Unreact { seq, reaction } => ("unreact", *seq, reaction.as_str(), Vec::new()),
             Action::MarkRead { seq } => ("mark_read", *seq, "", Vec::new()),
-            Action::Draft { text } => ("draft", 0, text.as_str(), Vec::new()),
+            Action::Draft { text } => {
+                let seq = (entry.replaces_draft_at_ms).map_or(0, |ms| ms.cast_unsigned() + 1);
+                ("draft", seq, text.as_str(), Vec::new())
+            }
         };
 
         self.execute(

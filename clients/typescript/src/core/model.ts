@@ -52,6 +52,8 @@ export interface DeviceRecord {
   outboxCount: number;
   /** The `place` of the last outbox entry. */
   outboxPlace: number;
+  /** The hashes of the last drafts that this device has sent: see ../store/drafts.ts. */
+  sentDrafts?: number[];
   /** The messages that were stored since the store was last pruned. */
   storedSincePrune: number;
   /** How far the cluster's clock was ahead of this device's at the last connection. Messages expire by it. */
@@ -131,12 +133,20 @@ export interface OutboxFile {
   url?: string;
 }
 
+export interface DraftChange {
+  kind: "draft";
+  update: StateUpdate;
+  /** The version of the cluster's draft that it replaces; 0: none. Older releases have not stored it. */
+  replacesAtMs?: number;
+}
+
 export type Change =
   | Send
   | { kind: "edit"; seq: number; content: contract.Content }
   | { kind: "delete" | "read"; seq: number }
   | { kind: "react" | "unreact"; seq: number; reaction: string }
-  | { kind: "draft" | "state"; update: StateUpdate };
+  | { kind: "state"; update: StateUpdate }
+  | DraftChange;
 
 export type OutboxEntry = Change & {
   conversation: string;

@@ -195,7 +195,11 @@ export async function forwardMessages(
     return { sender_id: sender, sent_at_ms: sentAtMs, content: copy, source };
   });
   const first = messages[0]!.content;
-  const summary = first.text || first.attachments?.[0]?.fallback || title || "↪";
+  // The fallback has no styles, so it would reveal a spoiler in lists and in search hits.
+  const units = (first.text ?? "").split("");
+  for (const { start = 0, length = 0, emphasis } of first.styles ?? [])
+    if (emphasis === "EMPHASIS_SPOILER") units.fill("░", start, start + length);
+  const summary = units.join("") || first.attachments?.[0]?.fallback || title || "↪";
   // The fallback is the text for clients that cannot show the attachment. Spreading cuts between characters.
   const fallback = [...summary].slice(0, FALLBACK_CHARACTERS_MAX).join("");
   return chat.timeline(toId).send({ text, attachments: [{ fallback, forwarded: { title, messages } }] });

@@ -15,7 +15,7 @@ import type {
 } from "../contract.ts";
 
 /** A search starts when the query has not changed for this time. */
-const SEARCH_DELAY_MS = 200;
+export const SEARCH_DELAY_MS = 200;
 const MEMBERS_PAGE_SIZE = 100;
 
 /** The pages of a call that are loaded so far. */
@@ -59,7 +59,7 @@ function start<Item>(read: ReadPage<Item> | undefined): Progress<Item> {
 }
 
 /** Reads pages with `read`, and starts again when `read` changes. Drops answers that come too late. */
-function usePages<Item>(read: ReadPage<Item> | undefined, firstDelayMs: number): Pages<Item> {
+export function usePages<Item>(read: ReadPage<Item> | undefined, firstDelayMs: number): Pages<Item> {
   const [progress, setProgress] = useState(() => start(read));
   // React repeats this render at once, so the old query's items never show for the new one.
   if (progress.read !== read) setProgress(start(read));

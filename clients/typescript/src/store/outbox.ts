@@ -10,6 +10,7 @@ import type { Content } from "../contract.ts";
 import type { Change, OutboxEntry } from "../core/model.ts";
 import { CarillonError, lostRootError } from "../errors.ts";
 import { threadRoot } from "../ids.ts";
+import { replacedVersion } from "./drafts.ts";
 import { clearEditDrafts } from "./edit-drafts.ts";
 import type { Records } from "./records.ts";
 
@@ -70,6 +71,8 @@ export async function enqueue(
     const previous = (await records.outbox(conversation)).find(entry => entry.kind === change.kind);
     if (previous?.kind === "read" && change.kind === "read" && previous.seq >= change.seq) return;
     if (previous) records.deleteOutboxEntry(previous);
+    if (added.kind === "draft")
+      added.replacesAtMs = await replacedVersion(records, added, previous as typeof added | undefined);
   } else if (records.device.outboxCount >= entriesMax) {
     const message = `cannot write to ${conversation}: the outbox has ${entriesMax} unsent changes; wait for a network, or discard some`;
     throw new CarillonError("resource_exhausted", message, "OUTBOX_FULL", { max: String(entriesMax) });

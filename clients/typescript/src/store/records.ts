@@ -11,6 +11,7 @@
 //     u USER                      a profile
 //     e                           see edit-drafts.ts
 //     g CONVERSATION              see ../messenger/permissions-view.ts
+//     g CONVERSATION NAME         see ../react/components/group.ts
 //     i, j, k                     see ../bot/incoming.ts
 //     p                           see ../push/target.ts
 //

@@ -15,6 +15,7 @@ import { withRead, withUpdate } from "../core/rows.ts";
 import { CarillonError, retryMs } from "../errors.ts";
 import { transfer } from "../files.ts";
 import { threadRoot } from "../ids.ts";
+import { noteSentDraft, restoreRefusedDraft } from "../store/drafts.ts";
 import { setEditDraft } from "../store/edit-drafts.ts";
 import { storePage, storeSent } from "../store/history.ts";
 import type { Records } from "../store/records.ts";
@@ -69,6 +70,10 @@ export class Sender {
 
   get #isOnline() {
     return !this.#stopped.signal.aborted && this.#context.status.state === "online";
+  }
+
+  get #hasDraftVersions() {
+    return this.#context.status.features.includes("draft_versions");
   }
 
   /** Wakes each conversation that has entries. Retries if the store fails. */
@@ -179,6 +184,9 @@ export class Sender {
     const { reason, message, metadata } = error;
     // The attempts with an expired key can no longer take effect, so the entry gets a new one.
     if (reason === "IDEMPOTENCY_KEY_EXPIRED") throw error;
+    // Only a response tells whether the cluster has taken a draft. In a new place the entry has a new key.
+    if (reason === "ALREADY_APPLIED" && entry.kind === "draft" && this.#hasDraftVersions)
+      return void (await this.#finish(entry, records => records.putOutboxEntry(entry, true)));
     // After HISTORY_CHANGED the entry's `seq` may name another message. After ALREADY_APPLIED an earlier
     // attempt has succeeded, and the inbox brings its effect.
     const endsSilently = reason === "HISTORY_CHANGED" || reason === "ALREADY_APPLIED";
@@ -246,11 +254,21 @@ export class Sender {
         return JSON.stringify(Object.keys(entry.update).map(name => state[name as keyof typeof state]));
       };
       const before = await read(stateOf);
-      await call("UpdateConversationState", { conversation_id, ...entry.update });
+      const isDraft = entry.kind === "draft";
+      if (isDraft && !(await this.#ifQueued(entry, records => noteSentDraft(records, entry)))) return;
+      const version = isDraft && this.#hasDraftVersions && { replaces_draft_at_ms: entry.replacesAtMs };
+      const { state } = await call("UpdateConversationState", {
+        conversation_id,
+        ...entry.update,
+        ...version,
+      });
+      // The cluster's draft has its version, and may be that of another device.
+      const update = isDraft ? { draft: state?.draft } : entry.update;
       await this.#finish(entry, async records => {
         const row = await records.row(conversation_id);
         // If the row has changed, the inbox was faster than the response, and may have brought a later state.
-        if (row && before === (await stateOf(records))) records.putRow(withUpdate(row, entry.update), row);
+        if (row && before === (await stateOf(records))) records.putRow(withUpdate(row, update), row);
+        if (isDraft) restoreRefusedDraft(records, entry, state?.draft);
       });
     } else {
       const { kind, seq } = entry;

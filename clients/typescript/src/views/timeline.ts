@@ -173,8 +173,8 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       await this.#change({ kind: "state", update: { marked_unread: false } });
   };
 
-  setDraft = (text: string, { replyTo }: { replyTo?: number } = {}) =>
-    this.#change({ kind: "draft", update: { draft: { text, reply_to_seq: replyTo } } });
+  setDraft: Timeline["setDraft"] = (text, { replyTo, replacesAtMs } = {}) =>
+    this.#change({ kind: "draft", update: { draft: { text, reply_to_seq: replyTo } }, replacesAtMs });
 
   get #pageItems() {
     return Math.min(PAGE_ITEMS, this.context.limits.windowItemsMax);

@@ -56,3 +56,16 @@ test.each([
   const { text, spans } = withoutMarks({ text: typed, styles: findStyles(typed) });
   expect(html(createElement(TextView, { text, styles: spans, showMore: "" }))).toBe(expected);
 });
+
+test.each([
+  ["https://bank.example/login", "https://evil.example/", " (evil.example)"],
+  ["Log in at bank.example", "https://bank.example@evil.example/", " (evil.example)"],
+  ["bank.example", "https://www.bank.example/login", ""],
+  ["http://127.0.0.1:80/a.png", "http://127.0.0.1/a.png", ""],
+  ["your bank", "https://evil.example/", ""],
+])("a link with the label %j shows the host of %s only if it differs", (text, link_url, host) => {
+  const styles = [{ start: 0, end: text.length, link_url }];
+  const expected = `<a href="${link_url}">${text}${host}</a>`;
+  expect(html(createElement(TextView, { text, styles, showMore: "" }))).toBe(expected);
+  expect(markdown(`[${text}](${link_url})`)).toBe(`<p>${expected}</p>`);
+});

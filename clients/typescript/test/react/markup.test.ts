@@ -7,6 +7,7 @@ import {
   safeLink,
   summarize,
   toContent,
+  typedMention,
   withoutMarks,
 } from "../../src/react/components/markup.ts";
 import { ENGLISH } from "../../src/react/components/texts.ts";
@@ -126,3 +127,27 @@ test.each(["javascript:alert(1)", "\tjavascript:https://a", "data:text/html,a", 
   "rejects the link %j",
   url => expect(safeLink(url)).toBeUndefined(),
 );
+
+test("an emoticon asks for no suggestions", () => {
+  for (const text of [":@", "grr >:-@", "=@", "@@", "@_@"]) expect(typedMention(text), text).toBeUndefined();
+  for (const text of ["@", "hi @", "(@", "你好，@", "cc:@an"]) expect(typedMention(text), text).toBeDefined();
+});
+
+test("@all mentions all members, if the user may", () => {
+  const users = [
+    { id: "mallory", name: "All" },
+    { id: "stars", name: "All Stars" },
+  ];
+  const parse = (text: string, may = true) => toContent(text, findStyles(text), users, may);
+  expect(parse("Lunch, @all!")).toMatchObject({ mentions_all: true, mentioned_user_ids: [] });
+  for (const text of ["@allen", "a@all", "`@all`", "@All Stars"])
+    expect(parse(text).mentions_all, text).toBeUndefined();
+  expect(parse("@all", false).mentions_all).toBeUndefined();
+
+  const edit = (before: Content, text: string) => applyEdit(before, parse(text)).mentions_all;
+  expect([edit(parse("hi"), "hi @all"), edit(parse("hi @all"), "hi")]).toEqual([true, undefined]);
+  expect([edit({ text: "hi", mentions_all: true }, "ho"), edit({ text: "@all" }, "@all!")]).toEqual([
+    true,
+    undefined,
+  ]);
+});

@@ -34,6 +34,8 @@ pub(super) struct Cluster {
     /// The positions of bob's posts in the feed of alice.
     pub(super) posts: BTreeSet<u64>,
     pub(super) read_seq: u64,
+    pub(super) draft: Option<v1::Draft>,
+    pub(super) has_draft_versions: bool,
     /// Whether calls reach a restored cluster, of which the stream has not told yet.
     pub(super) is_restored: bool,
     /// Changes are known only from this revision on.
@@ -66,6 +68,7 @@ impl Cluster {
             unread: unread.count() as u32,
             last_seq: self.last_seq(),
             large: self.is_large,
+            draft: self.draft.clone(),
             ..Default::default()
         }
     }
@@ -141,6 +144,18 @@ impl Cluster {
         self.deliver(Some(hidden(seq)));
     }
 
+    pub(super) fn write_draft(&mut self, text: String, replaces_at_ms: Option<i64>) {
+        let stored_ms = self.draft.as_ref().map(|draft| draft.updated_at_ms);
+        if stored_ms.is_none() || replaces_at_ms.is_none() || stored_ms == replaces_at_ms {
+            self.draft = (!text.is_empty()).then(|| v1::Draft {
+                text,
+                reply_to_seq: 0,
+                updated_at_ms: (self.inbox.len() as u64 + 1).cast_signed(),
+            });
+            self.deliver(None);
+        }
+    }
+
     pub(super) fn answer(&mut self, request: Request) -> Result<Response> {
         Ok(match request {
             Request::Conversations(request) => Response::Conversations(self.list(&request)),
@@ -179,11 +194,16 @@ impl Cluster {
             Request::Outbox {
                 action: Action::Draft { text },
                 ..
-            } if text.is_empty() => Response::Stored,
+            } if text == "repeated" => return Err(Error::new("ALREADY_APPLIED", "done")),
             Request::Outbox {
                 action: Action::Draft { text },
+                replaces_draft_at_ms,
                 ..
-            } if text == "repeated" => return Err(Error::new("ALREADY_APPLIED", "done")),
+            } => {
+                assert_eq!(replaces_draft_at_ms.is_some(), self.has_draft_versions);
+                self.write_draft(text, replaces_draft_at_ms);
+                Response::Draft(self.draft.clone())
+            }
             Request::Upload { name, .. } if self.uploads.len() < self.uploads_max => {
                 let url = format!("media:{name}");
                 self.uploads.push(name);

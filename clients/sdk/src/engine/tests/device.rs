@@ -309,7 +309,11 @@ impl Session {
                 revision: None,
                 live_index: 0,
             });
-            let (endpoint, session_id, features) = Default::default();
+            let (endpoint, session_id) = Default::default();
+            let features = cluster
+                .has_draft_versions
+                .then(|| "draft_versions".to_owned());
+            let features = features.into_iter().collect();
             return Some(Event::Connected {
                 endpoint,
                 session_id,

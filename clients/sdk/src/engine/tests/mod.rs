@@ -3,6 +3,7 @@
 
 mod cluster;
 mod device;
+mod drafts;
 mod everyday;
 mod feeds;
 mod incoming;

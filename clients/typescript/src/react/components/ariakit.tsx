@@ -5,6 +5,7 @@
 // removes it. `useLayer` returns the element that holds it, in the browser's top layer.
 import * as Ariakit from "@ariakit/react";
 import { useId, useLayoutEffect, useMemo, useState, type ReactNode } from "react";
+import { useBack } from "./back.ts";
 import { useEnvironment } from "./context.tsx";
 import { Icon, IconButton, ICONS } from "./icons.tsx";
 import { useLayer } from "./layer.ts";
@@ -15,6 +16,7 @@ const GUTTER_PIXELS = 4;
 export function Dialog({ title, onClose, className = "", children }: DialogProps) {
   const { texts } = useEnvironment();
   const titleId = useId();
+  useBack(onClose);
   // A hidden marker at the dialog's place in the page. The layer is created near it.
   const [origin, setOrigin] = useState<HTMLElement | null>(null);
   // A nested dialog goes beside its parent, which then becomes inert as a whole.

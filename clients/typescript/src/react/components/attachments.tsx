@@ -11,7 +11,7 @@ import { useOriginal } from "../messenger.ts";
 import { useMediaUrl } from "../views.ts";
 import { useEnvironment } from "./context.tsx";
 import { Icon, ICONS } from "./icons.tsx";
-import { safeLink, shorten } from "./markup.ts";
+import { hostOf, safeLink, shorten } from "./markup.ts";
 import { useUserNames } from "./names.ts";
 import { deferred } from "./overlays.tsx";
 import { boxOf, PictureGrid, thumbnailOf, type Picture } from "./pictures.tsx";
@@ -96,7 +96,17 @@ function AttachmentView({
   if (audio) return <Player kind="audio" {...playback} />;
   if (video)
     return <Player kind="video" {...playback} poster={thumbnailOf(video.media)} style={boxOf(video)} />;
-  if (link) return <Card url={safeLink(link.url)} title={link.title || fallback} detail={link.description} />;
+  if (link) {
+    const url = safeLink(link.url);
+    return (
+      <Card
+        url={url}
+        title={link.title || fallback}
+        detail={link.description}
+        host={url && (hostOf(url) || url)}
+      />
+    );
+  }
   if (location)
     return <Card title={location.name || fallback} detail={location.address} path={ICONS.place} />;
   if (forwarded) return <ForwardedView {...forwarded} item={item} place={place} />;
@@ -177,21 +187,30 @@ function Download({ media }: { media: Media | undefined }) {
   const { chat, texts, formats } = useEnvironment();
   const url = safeLink(useMediaUrl(chat, media?.url));
   const size = media?.size_bytes ? formats.size(media.size_bytes) : undefined;
-  return <Card url={url} title={media?.name || texts.file} detail={size} path={ICONS.file} />;
+  // The address of an upload has no host.
+  const host = hostOf(safeLink(media?.url) ?? "");
+  return <Card url={url} title={media?.name || texts.file} detail={size} host={host} path={ICONS.file} />;
 }
 
+/** The sender chooses the title, so a card that leads to another site shows its `host`. */
 function Card({
   url,
   title = "",
   detail = "",
+  host,
   path,
-}: Partial<Record<"url" | "title" | "detail" | "path", string>>) {
+}: Partial<Record<"url" | "title" | "detail" | "host" | "path", string>>) {
   return (
     <a className="carillon-card" href={url} title={url && shorten(title)} target="_blank" rel="noreferrer">
       {path && <Icon path={path} />}
       <span dir="auto">
         <b>{shorten(title)}</b>
         <small>{shorten(detail)}</small>
+        {host && (
+          <small>
+            <bdi dir="ltr">{host}</bdi>
+          </small>
+        )}
       </span>
     </a>
   );

@@ -1,6 +1,12 @@
 import { useState, type CSSProperties } from "react";
+import { hashOf } from "../../hash.ts";
 import { useEnvironment } from "./context.tsx";
 import { usePictureUrl } from "./hooks.ts";
+
+/** Steps of this angle spread evenly over the colour wheel, so "user1" and "user2" are far apart. */
+const GOLDEN_ANGLE_DEGREES = 137.508;
+
+export const hueOf = (id: string) => Math.round(hashOf(id) * GOLDEN_ANGLE_DEGREES) % 360;
 
 export interface AvatarProps {
   /** The name of the user or group. It gives the initials. */
@@ -28,15 +34,10 @@ export function DefaultAvatar({ name, userId, picture, online }: AvatarProps) {
   const [failedUrl, setFailedUrl] = useState<string>();
   // The first letter or digit of each of the first two words.
   const initials = (name.match(/(?<!\S)[\p{L}\p{N}]/gu) ?? []).slice(0, 2).join("").toUpperCase();
-  // A simple hash onto the 360 degrees of the colour wheel, so a user has the same colour on all devices.
-  const hue = [...(userId ?? name)].reduce(
-    (sum, character) => (sum * 47 + character.codePointAt(0)!) % 360,
-    0,
-  );
   return (
     <span
       className="carillon-avatar"
-      style={{ "--hue": hue } as CSSProperties}
+      style={{ "--hue": hueOf(userId ?? name) } as CSSProperties}
       data-online={online}
       aria-hidden
     >

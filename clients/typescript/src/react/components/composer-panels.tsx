@@ -9,7 +9,7 @@ import { useTimeline, type LiveTimeline } from "../views.ts";
 import { Avatar } from "./avatar.tsx";
 import { useEnvironment } from "./context.tsx";
 import { Icon, IconButton, ICONS } from "./icons.tsx";
-import type { Suggestion } from "./input.ts";
+import { EVERYONE, type Suggestion } from "./input.ts";
 import { useDistinctName, useDistinctNames } from "./names.ts";
 import { InvitationBar } from "./screens.tsx";
 import { Summary } from "./text.tsx";
@@ -147,8 +147,20 @@ export function SuggestionList({ id, users, active, onPick }: SuggestionListProp
           onMouseDown={event => event.preventDefault()}
           onClick={() => onPick(user)}
         >
-          <Avatar name={user.name} userId={user.id} picture={user.picture} />
-          <bdi>{names[index]}</bdi>
+          {user === EVERYONE ? (
+            <>
+              <span className="carillon-avatar" style={{ background: "var(--carillon-field)" }}>
+                <Icon path={ICONS.mention} />
+              </span>
+              <bdi>@{user.name}</bdi>
+              <small>{texts.mentionAll}</small>
+            </>
+          ) : (
+            <>
+              <Avatar name={user.name} userId={user.id} picture={user.picture} />
+              <bdi>{names[index]}</bdi>
+            </>
+          )}
         </div>
       ))}
     </div>

@@ -19,6 +19,7 @@ import { useEdit } from "./editing.ts";
 import { isTouchScreen, useEscape, useKept, useLibrary } from "./hooks.ts";
 import { IconButton, ICONS } from "./icons.tsx";
 import {
+  EVERYONE,
   hasMarks,
   isCopiedText,
   MARKDOWN,
@@ -311,7 +312,7 @@ function useMentions(timeline: LiveTimeline, text: string, permissions: Permissi
   const [picked = [], setPicked] = useKept<Suggestion[]>(`mentions ${timeline.id}`);
 
   const beforeCaret = text === dismissedText ? "" : text.slice(0, caret);
-  const { start, suggestions } = useSuggestions(timeline, beforeCaret, permissions.listMembers);
+  const { start, suggestions } = useSuggestions(timeline, beforeCaret, permissions);
   const names = useDistinctNames(suggestions);
   const suggestion = suggestions[active] ?? suggestions[0];
 
@@ -439,7 +440,7 @@ function useTyping(timeline: LiveTimeline, field: FieldRef, message: Message, me
   }
 
   function mention(user: Suggestion) {
-    setPicked([user, ...picked.filter(({ id }) => id !== user.id)]);
+    if (user !== EVERYONE) setPicked([user, ...picked.filter(({ id }) => id !== user.id)]);
     // A name that could be another user's is replaced by the id.
     const isDistinct = names[suggestions.indexOf(user)] === user.name;
     replace(start, caret, `@${isDistinct ? user.name : user.id} `);
@@ -458,7 +459,7 @@ interface SendingInputs {
 }
 
 /** `submit` sends the message, or saves the edit. `schedule` lets the cluster send the message later. */
-function useSending({ timeline, onSent, onTargetEnd }: EditorProps, inputs: SendingInputs) {
+function useSending({ timeline, permissions, onSent, onTargetEnd }: EditorProps, inputs: SendingInputs) {
   const { field, message, mentions, canSend, change, setLastSentId } = inputs;
   const { text, replyTo, setDraft, cancelTarget, editing, endEdit, setError } = message;
   const { files, setFiles, asFiles, setAsFiles } = message;
@@ -469,7 +470,8 @@ function useSending({ timeline, onSent, onTargetEnd }: EditorProps, inputs: Send
   const lastSubmit = useRef(Promise.resolve());
 
   // A text of only spaces becomes empty, and any other stays untrimmed. Picked users win among equal names.
-  const prepareText = () => prepare(chat, id, text.trim() && text, [...picked, ...sendersOf(timeline)]);
+  const prepareText = () =>
+    prepare(chat, id, text.trim() && text, [...picked, ...sendersOf(timeline)], permissions.mentionAll);
 
   function clear() {
     change("", 0);

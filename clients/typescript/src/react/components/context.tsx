@@ -1,6 +1,6 @@
 // The React context of all components: the chat, the texts, the formats, and the parts that an app has
 // replaced. A new value renders every message again, so each field keeps its identity while it is equal.
-import { createContext, useContext, useMemo, useState, type ReactNode } from "react";
+import { createContext, useContext, useMemo, useState, useSyncExternalStore, type ReactNode } from "react";
 import type { Chat, TimelineItem } from "../../api.ts";
 import type { Attachment } from "../../contract.ts";
 import { useOpenChat, type OpenChatOptions } from "../open.ts";
@@ -45,6 +45,16 @@ interface Environment extends Pick<Presentation, "layout" | "renderAttachment"> 
 
 export const Context = createContext<Environment | undefined>(undefined);
 
+/** A timer for midnight would be late after the device has slept, or has changed its time zone. */
+const CLOCK_INTERVAL_MS = 10_000;
+const midnightMs = () => new Date(Date.now()).setHours(0, 0, 0, 0);
+
+function watchClock(listener: () => void) {
+  const timer = setInterval(listener, CLOCK_INTERVAL_MS);
+  document.addEventListener("visibilitychange", listener);
+  return () => (clearInterval(timer), document.removeEventListener("visibilitychange", listener));
+}
+
 /** Gives the components inside of it their chat, their language and their parts. */
 export function ChatProvider(props: ChatProviderProps) {
   const {
@@ -64,7 +74,9 @@ export function ChatProvider(props: ChatProviderProps) {
   const opened = useOpenChat(props.chat ? undefined : options);
   const chat = props.chat ?? opened.chat;
   const texts = useMemo(() => ({ ...ENGLISH, ...replaced }), [replaced]);
-  const formats = useMemo(() => createFormats(locale ?? texts.locale), [locale, texts]);
+  // New formats render all times again, so that "8:15 PM" becomes "Yesterday".
+  const today = useSyncExternalStore(watchClock, midnightMs, midnightMs);
+  const formats = useMemo(() => createFormats(locale ?? texts.locale), [locale, texts, today]);
   const parts = useUnchanged(given ?? {});
   const mediaHosts = useUnchanged(hosts ?? []);
   const value = useMemo(
@@ -100,6 +112,9 @@ export function useEnvironment(): Environment {
   if (!environment) throw new Error("a Carillon component has no chat: put it inside of <ChatProvider>");
   return environment;
 }
+
+/** Returns the texts, for the components that also work without a `ChatProvider`. */
+export const useTexts = () => useContext(Context)?.texts ?? ENGLISH;
 
 /** Returns the chat of the nearest `ChatProvider`. Throws without one. */
 export function useChat(): Chat {

@@ -7,6 +7,7 @@ import type { TimelineItem } from "../../api.ts";
 import { parentOf, threadId, threadRoot } from "../../ids.ts";
 import { useAllows } from "../messenger.ts";
 import { useStatus, useTimeline, type LiveTimeline } from "../views.ts";
+import { AnnouncementBar } from "./announcement.tsx";
 import { Composer, type ComposerHandle, type ComposerTarget } from "./composer.tsx";
 import { useEnvironment } from "./context.tsx";
 import { SupportRating } from "./screens.tsx";
@@ -182,6 +183,7 @@ function OpenConversation(props: OpenConversationProps) {
       }
     >
       {renderHeader?.(timeline, scrollTo)}
+      <AnnouncementBar id={id} />
       <TimelineView
         ref={messages}
         timeline={timeline}

@@ -1,6 +1,6 @@
 // Dates, sizes and lists in the user's language.
 //
-// `ChatProvider` calls `createFormats` once for each language, because `Intl` formatters are slow to create.
+// `ChatProvider` calls `createFormats` once for each language and day, because `Intl` formatters are slow to create.
 
 const DAY_MS = 24 * 60 * 60 * 1000;
 const UNIT_SECONDS = { day: 86_400, hour: 3_600, minute: 60, second: 1 };
@@ -26,6 +26,8 @@ export function createFormats(locale: string | undefined) {
   const longDate = dates({ dateStyle: "long" });
   const relative = new Intl.RelativeTimeFormat(locale, { numeric: "auto" });
   const lists = new Intl.ListFormat(locale);
+  const daysAgo = (days: number) =>
+    relative.format(-days, "day").replace(/^./, first => first.toLocaleUpperCase(locale));
 
   return {
     time,
@@ -39,12 +41,12 @@ export function createFormats(locale: string | undefined) {
     /** "Today", "Yesterday" or the date. */
     day(ms: number) {
       const days = daysBetween(ms, Date.now());
-      if (days !== 0 && days !== 1) return longDate(ms);
-      return relative.format(-days, "day").replace(/^./, first => first.toLocaleUpperCase(locale));
+      return days === 0 || days === 1 ? daysAgo(days) : longDate(ms);
     },
-    /** The time of today, the day of this week, or the date. */
+    /** The time of today, "Yesterday", the day of this week, or the date. */
     recent(ms: number) {
       const days = daysBetween(ms, Date.now());
+      if (days === 1) return daysAgo(days);
       return days < 1 ? time(ms) : days < WEEK_DAYS ? weekday(ms) : shortDate(ms);
     },
     /** "0:42", or "5:59:42": the time of an ISO date, without zero hours and a leading zero. Below a day. */

@@ -6,6 +6,7 @@ import { useCallback, useEffect, useMemo, useState } from "react";
 import type { Chat } from "../../api.ts";
 import { useMediaUrl } from "../views.ts";
 import { useChat, useEnvironment } from "./context.tsx";
+import { hostOf } from "./markup.ts";
 
 /** Beyond this many values of a chat, `useMemory` evicts the oldest. */
 const KEPT_VALUES_MAX = 1_000;
@@ -67,15 +68,6 @@ export function usePictureUrl(address: string | undefined, isWanted = false) {
   const host = address && /^https?:/i.test(address) ? hostOf(address) : undefined;
   const foreignHost = host === undefined || isWanted || mediaHosts.includes(host) ? undefined : host;
   return { url: useMediaUrl(chat, foreignHost === undefined ? address : undefined), foreignHost };
-}
-
-/** An invalid URL has the host "", which counts as foreign. */
-function hostOf(url: string): string {
-  try {
-    return new URL(url).host;
-  } catch {
-    return "";
-  }
 }
 
 /** Whether the main pointer is a finger. Such a device usually has its keyboard on the screen. */

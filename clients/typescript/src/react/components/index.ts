@@ -16,6 +16,7 @@ export { thumbnailOf } from "./pictures.tsx";
 export { MarkdownText, TextView } from "./text.tsx";
 export { PushBanner, type PushBannerProps } from "./push.tsx";
 export { useDistinctName } from "./names.ts";
+export { useUnnamedTitle } from "./group.ts";
 export { describeSize } from "./size.ts";
 export { otherUser } from "./direct.ts";
 export * from "./screens.tsx";

@@ -6,17 +6,16 @@ import { useCallback, useEffect, useRef, useState } from "react";
 import type { Chat } from "../../api.ts";
 import type { Content } from "../../contract.ts";
 import { parentOf } from "../../ids.ts";
+import type { Permissions } from "../../messenger/index.ts";
 import { useMembers } from "../index.ts";
 import type { LiveTimeline } from "../views.ts";
 import { useChat } from "./context.tsx";
 import { library } from "./hooks.ts";
-import { mentionStarts, toContent, type Mentionable } from "./markup.ts";
+import { ALL, mentionStarts, toContent, typedMention, type Mentionable } from "./markup.ts";
 
 /** The draft is stored when the text has not changed for this time. */
 const DRAFT_DELAY_MS = 1000;
 const SUGGESTIONS_MAX = 6;
-/** A word after `@` counts as a name up to this length. The cluster searches at most 100 characters. */
-const NAME = /^[^\s@]{0,64}$/;
 /** The word after `@` in a finished text, without punctuation at its end: "bob" in "@bob.". */
 const NAME_START = /^[\p{L}\p{M}\p{N}_.-]{0,63}[\p{L}\p{M}\p{N}]/u;
 /** A message looks up this many unknown names. */
@@ -62,8 +61,13 @@ export function useDraft({ id, draft, setDraft }: LiveTimeline, onError: (error:
   // What the next `save` must write, and what the last one has written.
   const unsaved = useRef<Typed>(undefined);
   const saved = useRef<Typed>(undefined);
+  // The version of the last stored draft that the field has shown. A save replaces no later one.
+  const shownAtMs = useRef(0);
+  useEffect(() => {
+    if (draft?.updated_at_ms && (!typed || isSame(stored, typed))) shownAtMs.current = draft.updated_at_ms;
+  });
   const save = useCallback(() => {
-    const next = unsaved.current;
+    const next = unsaved.current && { replacesAtMs: shownAtMs.current, ...unsaved.current };
     unsaved.current = undefined;
     if (!next) return;
     saved.current = next;
@@ -111,6 +115,9 @@ export interface Suggestion extends Mentionable {
   picture: string | undefined;
 }
 
+/** The suggestion `@all`. No user has an empty id. */
+export const EVERYONE: Suggestion = { id: "", name: ALL, picture: undefined };
+
 /** The other users who have written in the window, the latest first. */
 export function sendersOf({ items }: LiveTimeline): Suggestion[] {
   const others = items.filter(({ sender, own }) => sender && !own).reverse();
@@ -122,12 +129,11 @@ export function sendersOf({ items }: LiveTimeline): Suggestion[] {
 const distinct = (users: Suggestion[]) => [...new Map(users.map(user => [user.id, user])).values()];
 
 /** Returns the users that fit the `@word` before the caret, and where that word starts. */
-export function useSuggestions(timeline: LiveTimeline, beforeCaret: string, mayListMembers: boolean) {
+export function useSuggestions(timeline: LiveTimeline, beforeCaret: string, may: Permissions) {
   const chat = useChat();
-  const start = mentionStarts(beforeCaret).at(-1);
-  const word = start === undefined ? undefined : NAME.exec(beforeCaret.slice(start + 1))?.[0];
+  const { start, word } = typedMention(beforeCaret) ?? {};
   // A thread has the members of its parent. Without an id, `useMembers` reads nothing.
-  const id = word !== undefined && mayListMembers ? parentOf(timeline.id) : undefined;
+  const id = word !== undefined && may.listMembers ? parentOf(timeline.id) : undefined;
   // The first page answers at once in a small group, and the cluster searches a large one.
   const first = useMembers(chat, id);
   const found = useMembers(chat, word && first.hasMore ? id : undefined, { query: word });
@@ -142,17 +148,28 @@ export function useSuggestions(timeline: LiveTimeline, beforeCaret: string, mayL
     [id, ...name.split(/\s+/)].some(part => part.toLowerCase().startsWith(word.toLowerCase()));
   const known = [...sendersOf(timeline), ...first.items.map(toUser)].filter(fits);
   const users = distinct([...known, ...found.items.map(toUser)]).filter(({ id }) => id !== chat.user);
-  return { start: start!, suggestions: users.slice(0, SUGGESTIONS_MAX) };
+  const suggestions = users.slice(0, SUGGESTIONS_MAX);
+  // Enter picks the first suggestion. So `@all` comes last, unless it is typed in full.
+  if (may.mentionAll && fits(EVERYONE))
+    suggestions[word.toLowerCase() === ALL ? "unshift" : "push"](EVERYONE);
+  return { start: start!, suggestions };
 }
 
 /** Returns the content for a typed text. Looks for the members whom it names, and who are not `known`. */
-export async function prepare(chat: Chat, id: string, text: string, known: Mentionable[]): Promise<Content> {
+export async function prepare(
+  chat: Chat,
+  id: string,
+  text: string,
+  known: Mentionable[],
+  mayMentionAll: boolean,
+): Promise<Content> {
   const users = [...known];
   // Without marks, the only styles are the mentions of known users.
   const named = toContent(text, [], users).styles!.map(({ start }) => start);
   const unknown = mentionStarts(text)
     .filter(start => !named.includes(start))
-    .flatMap(start => NAME_START.exec(text.slice(start + 1))?.[0] ?? []);
+    .flatMap(start => NAME_START.exec(text.slice(start + 1))?.[0] ?? [])
+    .filter(name => !mayMentionAll || name.toLowerCase() !== ALL);
   const queries = chat.status.getSnapshot().state === "online" ? [...new Set(unknown)] : [];
 
   const lookups = queries.slice(0, LOOKUPS_MAX).map(async query => {
@@ -175,5 +192,5 @@ export async function prepare(chat: Chat, id: string, text: string, known: Menti
 
   const others = users.filter(({ id }) => id !== chat.user);
 
-  return toContent(text, MARKDOWN.module?.findStyles(text) ?? [], others);
+  return toContent(text, MARKDOWN.module?.findStyles(text) ?? [], others, mayMentionAll);
 }

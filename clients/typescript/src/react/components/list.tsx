@@ -14,12 +14,14 @@ import {
   type KeyboardEvent,
 } from "react";
 import type { ConversationRow, ListOptions } from "../../api.ts";
-import { useConversations, useStatus } from "../views.ts";
+import { parentOf } from "../../ids.ts";
+import { useConversations, useStatus, type LiveConversationList } from "../views.ts";
 import { Avatar } from "./avatar.tsx";
+import { MentionBadge, UnreadBadge } from "./badges.tsx";
 import { useEnvironment } from "./context.tsx";
+import { useUnnamedTitle } from "./group.ts";
 import { Icon, ICONS, Sign } from "./icons.tsx";
 import { useDistinctName } from "./names.ts";
-import { nestThreads } from "./nesting.ts";
 import { Boundary, EmptyState } from "./parts.tsx";
 import { deletionText, useSystemText } from "./system.ts";
 import { useSummary } from "./text.tsx";
@@ -31,7 +33,6 @@ const PRELOAD_ROWS = 20;
 const LOAD_ROWS = 250;
 const OVERSCAN_ROWS = 5;
 const PAGE_KEY_ROWS = 10;
-const BADGE_COUNT_MAX = 99;
 
 export interface ConversationListViewProps extends ListOptions {
   /** The full id of the open conversation. */
@@ -40,18 +41,87 @@ export interface ConversationListViewProps extends ListOptions {
   className?: string;
 }
 
-/** The conversation list. It fills the height of its parent, and renders only the rows on the screen. */
-export function ConversationListView({
-  selectedId,
-  onSelect,
-  archived,
-  filter,
-  className = "",
-}: ConversationListViewProps) {
+/**
+ * The conversation list. It fills the height of its parent, and renders only the rows on the screen. Without a
+ * `filter`, threads have a list of their own, so that they push no conversation off the screen.
+ */
+export function ConversationListView({ className = "", ...props }: ConversationListViewProps) {
   const { chat, texts } = useEnvironment();
-  const { rows: listed, loading, hasMore, loadMore } = useConversations(chat, { archived, filter });
-  // `rows` has each nested thread below its parent, so its order differs from that of `listed`.
-  const { rows, nestedIds } = useMemo(() => nestThreads(listed), [listed]);
+  const { archived, filter, selectedId } = props;
+  const [wantsThreads, setWantsThreads] = useState(false);
+  const isSplit = !archived && !filter;
+  const showsThreads = isSplit && wantsThreads;
+  // The filter `withoutThreads` would read all rows of the store. This list reads only its window.
+  const all = useConversations(chat, { archived, filter });
+  const rows = useMemo(() => (isSplit ? all.rows.filter(row => !row.root) : all.rows), [all.rows, isSplit]);
+  const threads = isSplit ? all.rows.filter(row => row.root) : [];
+  // A thread with unread replies may be beyond the window.
+  const hasThreads = showsThreads || (isSplit && all.rows.some(row => row.root || row.unreadReplies));
+
+  return (
+    <div className={`carillon carillon-list ${className}`} dir={texts.dir}>
+      {hasThreads && (
+        <div className="carillon-tabs">
+          <ListButton
+            label={texts.conversations}
+            rows={rows}
+            isShown={!showsThreads}
+            show={() => setWantsThreads(false)}
+          />
+          <ListButton
+            label={texts.threads}
+            rows={threads}
+            isShown={showsThreads}
+            show={() => setWantsThreads(true)}
+          />
+        </div>
+      )}
+      {showsThreads ? (
+        <ThreadRows {...props} />
+      ) : (
+        <Rows
+          {...props}
+          list={all}
+          rows={rows}
+          selectedId={isSplit ? selectedId && parentOf(selectedId) : selectedId}
+        />
+      )}
+    </div>
+  );
+}
+
+/** Switches to a list. While the other one shows, it has the counts of its rows. */
+function ListButton(props: {
+  label: string;
+  rows: readonly ConversationRow[];
+  isShown: boolean;
+  show(): void;
+}) {
+  const { label, rows, isShown, show } = props;
+  const sum = (countOf: (row: ConversationRow) => number) => rows.reduce((all, row) => all + countOf(row), 0);
+  return (
+    <button type="button" aria-pressed={isShown} onClick={show}>
+      {label}
+      {!isShown && <MentionBadge count={sum(row => row.mentions)} />}
+      {!isShown && <UnreadBadge count={sum(row => (row.muted ? 0 : row.unread))} />}
+    </button>
+  );
+}
+
+function ThreadRows(props: ConversationListViewProps) {
+  const list = useConversations(useEnvironment().chat, { filter: "threads" });
+  return <Rows {...props} filter="threads" list={list} rows={list.rows} />;
+}
+
+interface RowsProps extends ConversationListViewProps {
+  list: LiveConversationList;
+  /** Those of the list's rows that it shows. */
+  rows: readonly ConversationRow[];
+}
+
+function Rows({ selectedId, onSelect, archived, filter, list, rows }: RowsProps) {
+  const { texts } = useEnvironment();
+  const { loading, hasMore, loadMore } = list;
   const scroller = useRef<HTMLDivElement>(null);
   const activeElementId = useId();
   const [activeId, setActiveId] = useState<string>();
@@ -66,8 +136,8 @@ export function ConversationListView({
   const visible = virtualizer.getVirtualItems();
   const pointerY = useSteadyRows(virtualizer, rows);
   const nearEnd = hasMore && (virtualizer.range?.endIndex ?? 0) >= rows.length - PRELOAD_ROWS;
-  // `rows.length` repeats the effect if the end is still near after a page.
-  useEffect(() => void (nearEnd && loadMore(LOAD_ROWS)), [nearEnd, rows.length, loadMore]);
+  // The length repeats the effect if the end is still near after a page.
+  useEffect(() => void (nearEnd && loadMore(LOAD_ROWS)), [nearEnd, list.rows.length, loadMore]);
 
   // The active row is the one that the keys have moved to, else the open conversation.
   const activeIndex = Math.max(
@@ -93,15 +163,15 @@ export function ConversationListView({
   }
 
   return (
-    <div className={`carillon carillon-list ${className}`} dir={texts.dir}>
-      {!rows.length && <NoRows loading={loading} archived={archived} />}
+    <>
+      {!rows.length && <NoRows loading={loading || hasMore} archived={archived} />}
       <div
         ref={scroller}
         className="carillon-scroller"
         hidden={!rows.length}
         role="listbox"
         tabIndex={0}
-        aria-label={texts.conversations}
+        aria-label={filter === "threads" ? texts.threads : texts.conversations}
         aria-activedescendant={
           visible.some(({ index }) => index === activeIndex) ? activeElementId : undefined
         }
@@ -125,12 +195,12 @@ export function ConversationListView({
               data-active={index === activeIndex}
               onClick={() => select(rows[index]!)}
             >
-              <Row row={rows[index]!} selected={key === selectedId} nested={nestedIds.has(rows[index]!.id)} />
+              <Row row={rows[index]!} selected={key === selectedId} />
             </div>
           ))}
         </div>
       </div>
-    </div>
+    </>
   );
 }
 
@@ -185,8 +255,6 @@ function useSteadyRows(virtualizer: Virtualizer<HTMLDivElement, Element>, rows: 
 export interface ConversationRowProps {
   row: ConversationRow;
   selected: boolean;
-  /** The row is a thread, below the row of its parent. */
-  nested?: boolean;
 }
 
 const Row = memo(function Row(props: ConversationRowProps) {
@@ -199,25 +267,20 @@ const Row = memo(function Row(props: ConversationRowProps) {
 });
 
 /** The inside of a row: picture, title, time, preview and counts. The list handles clicks and keys. */
-export function DefaultConversationRow({ row, nested }: ConversationRowProps) {
+export function DefaultConversationRow({ row }: ConversationRowProps) {
   const { texts, formats } = useEnvironment();
   const preview = usePreview(row);
   // The title of a direct conversation is the other user's name, which gets the id if it is ambiguous.
   const userId = row.summary.name ? undefined : row.summary.other_user?.user_id;
-  const name = useDistinctName(userId, row.title);
+  const known = useUnnamedTitle(row.summary.name ? undefined : parentOf(row.id)) ?? row.title;
+  const name = useDistinctName(userId, known);
   // `row.root` is set for a thread: the message that it replies to. Without a preview, that one is deleted.
   const rootText = useSummary(row.root?.preview ? row.summary.root?.content : undefined) || texts.thread;
-  const title = !row.root ? name : nested ? rootText : texts.threadTitle(name, rootText);
+  const title = row.root ? texts.threadTitle(name, rootText) : name;
 
   return (
     <>
-      {nested ? (
-        <Sign label={texts.threadIn(name)} className="carillon-row-thread">
-          <Icon path={ICONS.thread} />
-        </Sign>
-      ) : (
-        <Avatar name={row.title} userId={userId} picture={row.picture} />
-      )}
+      <Avatar name={known} userId={userId} picture={row.picture} />
       <span className="carillon-row-lines">
         <span className="carillon-row-line">
           <bdi className="carillon-row-title carillon-ellipsis">{title}</bdi>
@@ -236,11 +299,7 @@ export function DefaultConversationRow({ row, nested }: ConversationRowProps) {
               <Icon path={ICONS.pin} />
             </Sign>
           )}
-          {row.mentions > 0 && (
-            <Sign label={texts.mentionCount(row.mentions)} className="carillon-badge">
-              @
-            </Sign>
-          )}
+          <MentionBadge count={row.mentions} />
           {row.unreadReplies > 0 && (
             <Sign label={texts.unreadReplies(row.unreadReplies)} className="carillon-delivery">
               <Icon path={ICONS.thread} />
@@ -250,11 +309,7 @@ export function DefaultConversationRow({ row, nested }: ConversationRowProps) {
           {row.markedUnread && !row.unread && !row.mentions && (
             <Sign label={texts.markedUnread} className="carillon-badge" />
           )}
-          {row.unread > 0 && (
-            <Sign label={texts.unreadCount(row.unread)} className="carillon-badge" data-muted={row.muted}>
-              {row.unread > BADGE_COUNT_MAX ? `${BADGE_COUNT_MAX}+` : row.unread}
-            </Sign>
-          )}
+          <UnreadBadge count={row.unread} muted={row.muted} />
         </span>
       </span>
     </>

@@ -4,7 +4,8 @@
 // keeps a small text from producing a huge page, and nothing loads without a click.
 import { Lexer, Marked, type MarkedToken, type Token, type Tokens } from "marked";
 import { createElement, Fragment, memo, type ReactNode } from "react";
-import { cut, limitClusters, safeLink } from "./markup.ts";
+import { CodeBlock } from "./code.tsx";
+import { cut, limitClusters, safeLink, unexpectedHost } from "./markup.ts";
 import { SelectableText } from "./selection.tsx";
 
 /** Maximum nesting of elements. Deeper parts show as their source text, with the Markdown marks. */
@@ -103,7 +104,7 @@ function render(token: MarkedToken, withLinks: boolean, depth: number): ReactNod
         </table>
       );
     case "code":
-      return createElement("code", { className: "carillon-code-block", dir: "ltr" }, token.text);
+      return <CodeBlock code={token.text} language={token.lang?.split(" ")[0]} />;
     case "codespan":
       return <code>{token.text}</code>;
     // A picture becomes a link: its address could carry the conversation to another host without a click.
@@ -113,9 +114,14 @@ function render(token: MarkedToken, withLinks: boolean, depth: number): ReactNod
       // A label has no links of its own. An empty one shows the address, but no more of it than its source is
       // long.
       const label = token.text ? all(token.tokens, false) : cut(token.href, token.raw.length);
-      return href
-        ? createElement("a", { href, title: href, target: "_blank", rel: "noreferrer" }, label)
-        : label;
+      if (!href) return label;
+      const host = unexpectedHost(wordsOf(token), href);
+      return createElement(
+        "a",
+        { href, title: href, target: "_blank", rel: "noreferrer" },
+        label,
+        host && ` (${host})`,
+      );
     }
     case "br":
     case "hr":

@@ -39,8 +39,18 @@ export interface Mentionable {
   name: string;
 }
 
+/** `@all` mentions all members. */
+export const ALL = "all";
+
 /** A style with its end instead of its length, or a part of a list. */
-export type Span = Omit<TextStyle, "start" | "length"> & { start: number; end: number; list?: ListPart };
+export type Span = Omit<TextStyle, "start" | "length"> & {
+  start: number;
+  end: number;
+  list?: ListPart; /** The result of `unexpectedHost`. */
+  host?: string;
+  /** The whole text of a block of code. */
+  code?: string;
+};
 type ListPart = { part: "list" | "marker" } | { part: "item"; indent: number; number?: number };
 
 /** Returns the URL if a click on it is safe: `https:`, `http:`, `mailto:` or `tel:`. */
@@ -48,32 +58,79 @@ export function safeLink(url: string | undefined): string | undefined {
   return url && /^(https?:\/\/|mailto:|tel:)/i.test(url) ? url : undefined;
 }
 
+/** An invalid URL has the host "". A name with letters beyond ASCII is in Punycode, so it imitates no other. */
+export function hostOf(url: string): string {
+  try {
+    return new URL(url).host;
+  } catch {
+    return "";
+  }
+}
+
+/** What a reader takes for a host: the part after a scheme, or a name with dots. */
+const NAMED_HOST = /(?<=:\/\/)[^\s/?#@]+|(?<![\p{L}\p{N}.-])(?:[\p{L}\p{N}-]+\.)+\p{L}{2,}/u;
+
+/** Returns the host of a link if its label names another one. Readers see it after the label. */
+export function unexpectedHost(label: string, url: string): string | undefined {
+  const named = NAMED_HOST.exec(label.replace(/\p{DI}/gu, ""))?.[0];
+  const [shown, real] = [`https://${named}`, url].map(one => hostOf(one).replace(/^www\.|:\d+$/g, ""));
+  return named && real && shown !== real ? shorten(real) : undefined;
+}
+
 /** Returns the positions of each `@` that may start a mention. */
 export const mentionStarts = (text: string) => [...text.matchAll(MENTION_START)].map(({ index }) => index);
+
+/** Returns the positions of each `@all`. */
+export const allStarts = (text: string) => mentionStarts(text).filter(start => isNameAt(text, start, ALL));
+
+/** Whether a name in lower case follows the `@` at `start`, as a whole. */
+function isNameAt(text: string, start: number, name: string) {
+  const end = start + 1 + name.length;
+  return text.slice(start + 1, end).toLowerCase() === name && !WORD_CONTINUES.test(text.slice(end));
+}
+
+/** A word after `@` counts as a name up to this length. The cluster searches at most 100 characters. */
+const NAME = /^[^\s@]{0,64}$/;
+/** The end of an emoticon, such as `:@` or `>_<@`. An opening bracket, a quote or a comma may precede a mention. */
+const EMOTICON = /(?![(["',])[!-~]@$/;
+
+/** Returns the `@word` that the user is typing at the end of a text, and the position of its `@`. */
+export function typedMention(text: string) {
+  const start = mentionStarts(text).at(-1);
+  const word = start === undefined || EMOTICON.test(text) ? undefined : NAME.exec(text.slice(start + 1))?.[0];
+  return word === undefined ? undefined : { start: start!, word };
+}
 
 /**
  * Returns the content for a typed text, which stays exactly as it is, and the styles of its marks. `@name` and
  * `@id` are mentions in any case. Of two users with the same name, a mention means the first.
  */
-export function toContent(text: string, marked: TextStyle[], users: readonly Mentionable[]): Content {
+export function toContent(
+  text: string,
+  marked: TextStyle[],
+  users: readonly Mentionable[],
+  mayMentionAll = false,
+): Content {
   const code = toSpans(marked).filter(isCode);
   // The longest name comes first, so that "@Ann Lee" does not match Ann.
   const names = users
     .flatMap(({ id, name }) => [name, id].map(name => ({ id, name: name.toLowerCase() })))
     .sort((a, b) => b.name.length - a.name.length);
+  let mentions_all: true | undefined;
   const mentions = mentionStarts(text).flatMap((start): TextStyle[] => {
     if (code.some(span => span.start <= start && start < span.end)) return [];
-    const rest = text.slice(start + 1);
-    const user = names.find(
-      ({ name }) =>
-        rest.slice(0, name.length).toLowerCase() === name && !WORD_CONTINUES.test(rest.slice(name.length)),
-    );
+    const user = names.find(({ name }) => isNameAt(text, start, name));
+    // A member who calls themselves "all" must not capture the word. "@All Stars" still means that user.
+    if (mayMentionAll && (user?.name ?? ALL) === ALL && isNameAt(text, start, ALL)) {
+      mentions_all = true;
+      return [];
+    }
     return user ? [{ start, length: user.name.length + 1, user_id: user.id }] : [];
   });
   // The cluster rejects a message beyond these limits, so further styles and mentions stay plain text.
   // Each mention is a style, too, so the marks leave space for the maximum of mentions.
   const styles = [...marked.slice(0, STYLES_MAX - MENTIONS_MAX), ...mentions.slice(0, MENTIONS_MAX)];
-  return { text, styles, mentioned_user_ids: mentionedIn(styles) };
+  return { text, styles, mentioned_user_ids: mentionedIn(styles), mentions_all };
 }
 
 function mentionedIn(styles: TextStyle[]): string[] {
@@ -119,11 +176,15 @@ export function applyEdit(before: Content, edited: Content): Content {
   const unnamed = (before.mentioned_user_ids ?? []).filter(id => !named.includes(id));
   const mentioned_user_ids = [...new Set([...unnamed, ...mentionedIn(styles)])];
 
+  // Only an edit that adds or removes the word changes whether the message mentions all.
+  const hasAll = ({ text = "" }: Content) => allStarts(text).length > 0;
+  const { mentions_all } = hasAll(before) === hasAll(edited) ? before : edited;
+
   // Only an API key may send Markdown.
-  return { ...before, markdown: undefined, text: edited.text, styles, mentioned_user_ids };
+  return { ...before, markdown: undefined, text: edited.text, styles, mentioned_user_ids, mentions_all };
 }
 
-function toSpans(styles: readonly TextStyle[] = []): Span[] {
+export function toSpans(styles: readonly TextStyle[] = []): Span[] {
   return styles.map(({ start = 0, length = 0, ...style }) => ({ ...style, start, end: start + length }));
 }
 
@@ -150,13 +211,18 @@ function marksOf(text: string, { start, end, emphasis, code_language: language }
   ];
 }
 
-/** Returns the text that a reader sees, which lacks the marks of its styles, and the styles in that text. */
-export function withoutMarks({ text = "", styles }: Content): { text: string; spans: Span[] } {
-  const spans = toSpans(styles);
+/** Returns where the marks of all styles of a text start and end. */
+export function markRanges(text: string, spans: Span[]) {
   // A sender could lay 500 quotations over the same lines. Only the first one has their marks.
   const quotes = spans.filter(span => span.emphasis === "EMPHASIS_QUOTE");
   const covered = quotes.filter((one, at) => quotes.findIndex(other => overlap(one, other)) < at);
-  const marks = spans.flatMap(span => (covered.includes(span) ? [] : marksOf(text, span)));
+  return spans.flatMap(span => (covered.includes(span) ? [] : marksOf(text, span)));
+}
+
+/** Returns the text that a reader sees, which lacks the marks of its styles, and the styles in that text. */
+export function withoutMarks({ text = "", styles }: Content): { text: string; spans: Span[] } {
+  const spans = toSpans(styles);
+  const marks = markRanges(text, spans);
   if (!marks.length) return { text, spans };
   // The units of marks become empty. `positions` then maps each old position to the new one.
   const units = text.split("");

@@ -3,6 +3,7 @@
 // the components test `commands` instead of permissions. A partial item is one that a bot is still writing.
 import { memo, useMemo, type ReactNode } from "react";
 import type { TimelineItem } from "../../api.ts";
+import { threadId } from "../../ids.ts";
 import { useProfile } from "../views.ts";
 import {
   commandsOf,
@@ -12,12 +13,14 @@ import {
 } from "./actions.tsx";
 import { ContentView, ViewerHost } from "./attachments.tsx";
 import { Avatar } from "./avatar.tsx";
+import { UnreadBadge } from "./badges.tsx";
 import { useEnvironment } from "./context.tsx";
 import { Icon, ICONS, Sign } from "./icons.tsx";
 import { useDistinctName } from "./names.ts";
 import { Boundary } from "./parts.tsx";
 import { deletionText, useSystemText } from "./system.ts";
 import { LinkButton, Summary } from "./text.tsx";
+import { useUnread } from "./unread.ts";
 
 const REPLIERS_SHOWN_MAX = 3;
 
@@ -223,7 +226,7 @@ export function Reactions({ item: { reactions }, commands: { react, unreact } }:
 }
 
 /** The button that opens a message's thread. */
-function Replies({ item: { thread }, commands }: MessageActionsProps) {
+function Replies({ item: { thread, conversation, seq }, commands }: MessageActionsProps) {
   const { texts, formats } = useEnvironment();
   const { showThread, replyInThread, hasComments, reply } = commands;
   // Comments are the only way for the readers of a channel to write, so each message offers them.
@@ -241,6 +244,7 @@ function Replies({ item: { thread }, commands }: MessageActionsProps) {
             <Replier key={id} id={id} />
           ))}
           <bdi>{count(replyCount)}</bdi>
+          <UnreadReplies id={threadId(conversation!, seq!)} />
           <time dir="auto" title={formats.dateTime(lastReplyAtMs)}>
             {formats.recent(lastReplyAtMs)}
           </time>
@@ -253,6 +257,10 @@ function Replies({ item: { thread }, commands }: MessageActionsProps) {
       )}
     </button>
   );
+}
+
+function UnreadReplies({ id }: { id: string }) {
+  return <UnreadBadge count={useUnread(useEnvironment().chat, id)} />;
 }
 
 function Replier({ id }: { id: string }) {

@@ -4,24 +4,28 @@
 // the limits here keep a hostile message from blocking the page.
 import { Fragment, useMemo, useState, type ReactNode } from "react";
 import type { Content, Emphasis } from "../../contract.ts";
+import { CodeBlock } from "./code.tsx";
 import { useEnvironment } from "./context.tsx";
 import { library, useLibrary } from "./hooks.ts";
 import {
+  ALL,
+  allStarts,
   cut,
   findLists,
   limitClusters,
   safeLink,
   shorten,
   summarize,
+  unexpectedHost,
   withoutMarks,
   type Span,
 } from "./markup.ts";
 import { SelectableText } from "./selection.tsx";
 
 const LINKS = library(() => import("./links.ts"));
-const MARKDOWN_VIEW = library(() => import("./markdown-view.tsx"));
+export const MARKDOWN_VIEW = library(() => import("./markdown-view.tsx"));
 
-const ELEMENTS: Partial<Record<Emphasis, "strong" | "em" | "u" | "s" | "code">> = {
+export const ELEMENTS: Partial<Record<Emphasis, "strong" | "em" | "u" | "s" | "code">> = {
   EMPHASIS_BOLD: "strong",
   EMPHASIS_ITALIC: "em",
   EMPHASIS_UNDERLINE: "u",
@@ -46,6 +50,9 @@ export function StyledText({ content }: { content: Content }) {
   const { text, spans } = withoutMarks(content);
   const links = useLibrary(LINKS, !content.markdown && /https?:\/\/|www\./i.test(text));
   if (content.markdown) return <MarkdownText text={content.text ?? ""} showMore={texts.showMore} />;
+  // The contract has no style for `@all`. One highlight is enough, and keeps the number of spans bounded.
+  const start = content.mentions_all ? allStarts(text)[0] : undefined;
+  if (start !== undefined) spans.push({ start, end: start + 1 + ALL.length, user_id: ALL });
   return <TextView text={text} styles={spans} showMore={texts.showMore} findLinks={links?.findLinks} />;
 }
 
@@ -94,14 +101,15 @@ interface TextViewProps {
 export function TextView({ text, styles = [], showMore, findLinks }: TextViewProps) {
   const [expanded, setExpanded] = useState(false);
   const shown = expanded ? text : cut(text, SHOWN_LENGTH_MAX).split("\n", SHOWN_LINES_MAX).join("\n");
-  const spans = [...styles, ...findLists(shown, styles), ...(findLinks?.(text, styles, shown.length) ?? [])];
+  const found = [...findLists(shown, styles), ...(findLinks?.(text, styles, shown.length) ?? [])];
+  const spans = [...styles, ...found].map(span => withWhole(span, text));
   // This replaces excess combining marks without moving a position. Below, an empty `div` separates the
   // blocks.
   const limited = limitClusters(shown).trimEnd();
   return (
     <>
       {/* A browser's translation replaces the nodes in this element, so each change gets a new one. */}
-      <SelectableText version={JSON.stringify([shown, spans])} className="carillon-text">
+      <SelectableText version={JSON.stringify([shown, styles, found])} className="carillon-text">
         {[...limited.matchAll(BLOCK)].map(({ 0: block, index }) => (
           <Fragment key={index}>
             {index > 0 && <div />}
@@ -112,6 +120,13 @@ export function TextView({ text, styles = [], showMore, findLinks }: TextViewPro
       {shown !== text && <LinkButton label={showMore} onClick={() => setExpanded(true)} />}
     </>
   );
+}
+
+/** Adds what depends on the whole text of a span, which `renderRange` may split. */
+function withWhole(span: Span, text: string): Span {
+  const whole = text.slice(span.start, span.end);
+  if (span.link_url) return { ...span, host: unexpectedHost(cut(whole, SHOWN_LENGTH_MAX), span.link_url) };
+  return span.code_language === undefined ? span : { ...span, code: whole };
 }
 
 const kindOf = (span: Span) =>
@@ -145,7 +160,7 @@ function renderRange(text: string, from: number, to: number, spans: Span[]): Rea
   }
 }
 
-function wrap(span: Span, children: ReactNode): ReactNode {
+function wrap(span: Span, children: ReactNode[]): ReactNode {
   const { list } = span;
   if (list?.part === "item") {
     const listStyleType = list.number === undefined ? "disc" : `"${list.number}. "`;
@@ -168,18 +183,19 @@ function wrap(span: Span, children: ReactNode): ReactNode {
         {children}
       </bdi>
     );
-  if (span.code_language !== undefined)
+  if (span.code !== undefined) {
+    const isWhole = children.length === 1 && children[0] === span.code;
     return (
-      <code className="carillon-code-block" dir="ltr">
-        {children}
-      </code>
+      <CodeBlock code={span.code} language={span.code_language} children={isWhole ? undefined : children} />
     );
+  }
   const href = safeLink(span.link_url);
   if (!href) return children;
 
   return (
     <a href={href} dir="auto" title={href} target="_blank" rel="noreferrer">
       {children}
+      {span.host && ` (${span.host})`}
     </a>
   );
 }

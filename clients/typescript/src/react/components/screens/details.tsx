@@ -15,6 +15,7 @@ import { Dialog, Tabs } from "../ariakit.tsx";
 import { useEnvironment } from "../context.tsx";
 import { describeSize } from "../size.ts";
 import { otherUser } from "../direct.ts";
+import { useUnnamedTitle } from "../group.ts";
 import { ICONS } from "../icons.tsx";
 import { ContactCommands } from "./contacts.tsx";
 import {
@@ -56,7 +57,8 @@ export function DetailsDialog({ id, pageUrl, onSelect, onLeft, onClose }: Detail
   // The cluster does not tell a former member the group's name.
   const isOutside = may.sendDenied === "not_member";
   // A title that equals the id means that no name is known.
-  const title = isOutside && known === id ? texts.formerGroup : known;
+  const unnamed = useUnnamedTitle(row ? (row.summary.name ? undefined : id) : named.unnamedId);
+  const title = isOutside && known === id ? texts.formerGroup : (unnamed ?? known);
   // In a user's notes to themselves, the other user is this one.
   const canReport = useStatus(chat).features.includes("moderation") && otherId !== chat.user;
   const [dialog, setDialog] = useState<"pins" | "scheduled" | "reporting">();
@@ -240,7 +242,11 @@ function GroupSettings({ id, group }: { id: string; group: Conversation }) {
   // `reply_permission` is unset if the group can have no threads.
   return (
     <>
-      <PictureField name={name || id} picture={avatar_url} save={avatar_url => update({ avatar_url })} />
+      <PictureField
+        name={name || texts.unnamedGroup}
+        picture={avatar_url}
+        save={avatar_url => update({ avatar_url })}
+      />
       <Form submit={texts.save} done={texts.saved} onSubmit={save}>
         <Field label={texts.groupName} name="name" defaultValue={name} maxLength={NAME_LENGTH_MAX} required />
         <label className="carillon-field">

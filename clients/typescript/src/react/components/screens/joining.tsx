@@ -65,7 +65,7 @@ export function InvitationList({ onSelect }: Partial<SelectProps>) {
           {({ conversation_id: id = "", name, avatar_url, inviter }) => (
             <Row
               key={id}
-              title={name || id}
+              title={name || texts.unnamedGroup}
               picture={avatar_url}
               detail={inviter && <Inviter {...inviter} />}
             >

@@ -80,10 +80,15 @@ export function ForwardDialog({ items, onClose }: ForwardDialogProps) {
     id,
     title: group.name || other?.name || other?.user_id || id,
     picture: group.avatar_url || other?.avatar_url,
+    name: group.name,
   }));
   const source = query.trim()
     ? { ...found, items: matches }
-    : { ...found, ...list, items: list.rows.filter(row => !row.root) };
+    : {
+        ...found,
+        ...list,
+        items: list.rows.filter(row => !row.root).map(row => ({ ...row, name: row.summary.name })),
+      };
 
   // The dialog shows `count` of the source's items, and loads a further page only when these run out.
   const pages = {
@@ -102,10 +107,11 @@ export function ForwardDialog({ items, onClose }: ForwardDialogProps) {
         <div className="carillon-stack carillon-picker">
           <SearchField label={texts.findConversations} value={query} onChange={setQuery} />
           <List pages={pages} empty={texts.noResults}>
-            {({ id, title, picture }) => (
+            {({ id, title, picture, name }) => (
               <Target
                 key={id}
                 {...{ id, title, picture }}
+                unnamedId={name ? undefined : id}
                 userId={otherUser(id, chat.user)}
                 checked={selected.includes(id)}
                 onClick={() => setSelected(toggled(selected, id))}

@@ -76,7 +76,12 @@ function PublicGroups({ onSelect }: SelectProps) {
       {feedback}
       <List pages={usePublicGroupSearch(chat, query)} empty={texts.noResults}>
         {({ conversation_id: id = "", name, avatar_url, member_count = 0 }) => (
-          <Row key={id} title={name || id} picture={avatar_url} detail={texts.memberCount(member_count)}>
+          <Row
+            key={id}
+            title={name || texts.unnamedGroup}
+            picture={avatar_url}
+            detail={texts.memberCount(member_count)}
+          >
             <Button needs={["JoinConversation"]} busy={busy} onClick={() => join(id)}>
               {texts.join}
             </Button>

@@ -8,6 +8,7 @@ import { useConversation, useProfile, useStatus, type Pages } from "../../index.
 import { Avatar, type AvatarProps } from "../avatar.tsx";
 import { useEnvironment } from "../context.tsx";
 import { otherUser } from "../direct.ts";
+import { useUnnamedTitle } from "../group.ts";
 import { useDistinctName } from "../names.ts";
 import { ErrorLine } from "./forms.tsx";
 
@@ -48,6 +49,8 @@ interface RowProps {
   title: string;
   /** The user whose name the title is. */
   userId?: string;
+  /** A conversation without a name. If it is a group, its members' names replace the title. */
+  unnamedId?: string;
   picture?: string;
   /** Replaces the avatar. */
   icon?: ReactNode;
@@ -61,7 +64,9 @@ interface RowProps {
   children?: ReactNode;
 }
 
-export function Row({ title, userId, picture, icon, tag, detail, onClick, checked, children }: RowProps) {
+export function Row(props: RowProps) {
+  const { userId, picture, icon, tag, detail, onClick, checked, children } = props;
+  const title = useUnnamedTitle(props.unnamedId) ?? props.title;
   // Adds the user's id if the name looks like that of another user.
   const name = useDistinctName(userId, title);
   const content = (
@@ -134,6 +139,7 @@ export function useTitle(conversationId: string) {
   return {
     title: name || otherId || (group.loading ? texts.loading : id),
     userId: otherId,
+    unnamedId: name || group.loading ? undefined : id,
     picture: avatar_url,
   };
 }

@@ -1,13 +1,18 @@
 // The results of a search: conversations whose names match, and messages, called hits. An empty query turns a
 // search off. The search of messages is an optional feature of the cluster, and an app may reserve it for its
 // backend.
+import { useMemo } from "react";
 import type { SearchHit } from "../../../contract.ts";
 import { useAllows, useConversationSearch, useSearch, useStatus } from "../../index.ts";
 import { useEnvironment } from "../context.tsx";
+import { useLibrary } from "../hooks.ts";
 import { useUserNames } from "../names.ts";
+import { ELEMENTS, MARKDOWN_VIEW } from "../text.tsx";
 import { QUERY_LENGTH_MAX, Section } from "./forms.tsx";
+import { useOperators } from "./operators.tsx";
 import type { SearchResultsProps, SelectProps } from "./props.ts";
 import { List, Row, useTitle } from "./rows.tsx";
+import { snippetParts } from "./snippet.ts";
 
 export function SearchResults({ query, conversationId, onSelect }: SearchResultsProps) {
   const { chat, texts } = useEnvironment();
@@ -15,7 +20,8 @@ export function SearchResults({ query, conversationId, onSelect }: SearchResults
   const { features } = useStatus(chat);
   // Before the first connection no feature is known. The search is tried then, so that its error is shown.
   const searchesMessages = allows("Search") && (features.includes("search") || !features.length);
-  const hits = useSearch(chat, searchesMessages ? query : "", { conversationId });
+  const operators = useOperators(searchesMessages ? query : "", conversationId);
+  const hits = useSearch(chat, operators.query, { conversationId });
   // Names are not searched within one conversation, or for a query that the cluster would reject as too long.
   const matches = useConversationSearch(chat, conversationId || query.length > QUERY_LENGTH_MAX ? "" : query);
   // A match is a group with a name, or a direct conversation with the user `other`. Without any, the section
@@ -24,6 +30,7 @@ export function SearchResults({ query, conversationId, onSelect }: SearchResults
 
   return (
     <div className="carillon carillon-results" dir={texts.dir}>
+      {operators.suggestions}
       {(hasMatches || !searchesMessages) && (
         <Section title={texts.conversations}>
           <List pages={matches} empty={texts.noResults}>
@@ -67,7 +74,7 @@ function Hit({ hit, onSelect }: { hit: SearchHit } & SelectProps) {
           <bdi>{sender === chat.user ? texts.you : name}</bdi>:{" "}
         </>
       )}
-      {highlight(hit)}
+      <Snippet hit={hit} />
     </>
   );
   return (
@@ -80,13 +87,11 @@ function Hit({ hit, onSelect }: { hit: SearchHit } & SelectProps) {
   );
 }
 
-/** Marks the matches in the snippet. Their ranges count bytes of UTF-8. */
-function highlight({ snippet, ranges = [] }: SearchHit) {
-  const bytes = new TextEncoder().encode(snippet);
-  // The ranges are sorted and do not overlap. So the parts between borders alternate: plain, match, plain.
-  const borders = [0, ...ranges.flatMap(({ start = 0, end = 0 }) => [start, end])];
-  return borders.map((start, index) => {
-    const Part = index % 2 ? "mark" : "span";
-    return <Part key={index}>{new TextDecoder().decode(bytes.subarray(start, borders[index + 1]))}</Part>;
+function Snippet({ hit }: { hit: SearchHit }) {
+  const view = useLibrary(MARKDOWN_VIEW, Boolean(hit.message?.content?.markdown));
+  const parts = useMemo(() => snippetParts(hit, view?.plainText ?? String), [hit, view]);
+  return parts.map(({ text, isMatch, emphasis }, index) => {
+    const Styled = (emphasis && ELEMENTS[emphasis]) || "span";
+    return <Styled key={index}>{isMatch ? <mark>{text}</mark> : text}</Styled>;
   });
 }

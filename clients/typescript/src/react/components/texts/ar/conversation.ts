@@ -6,6 +6,7 @@ const count = plural("ar");
 export const conversation: typeof english = {
   conversations: "المحادثات",
   noConversations: "لا توجد محادثات بعد",
+  unnamedGroup: "مجموعة بلا اسم",
   messages: "الرسائل",
   noMessages: "لا توجد رسائل بعد",
   mutedSign: "مكتومة",
@@ -67,7 +68,7 @@ export const conversation: typeof english = {
   replyCount: n => count(n, { one: "رد واحد", two: "ردان", few: "# ردود", many: "# ردًا", other: "# رد" }),
   unreadReplies: n => `الردود غير المقروءة: ${n}`,
   thread: "سلسلة ردود",
-  threadIn: parent => `سلسلة ردود في ${parent}`,
+  threads: "سلاسل الردود",
   threadTitle: (parent, root) => `${parent}: ${root}`,
   threadRoot: "الرسالة الأولى في السلسلة",
   showInConversation: "عرض في المحادثة",
@@ -88,6 +89,7 @@ export const conversation: typeof english = {
 
   message: "رسالة",
   send: "إرسال",
+  mentionAll: "تنبيه جميع الأعضاء",
   emoji: "الرموز التعبيرية",
   attach: "إرفاق ملفات",
   removeFile: name => `إزالة ${name}`,
@@ -109,6 +111,8 @@ export const conversation: typeof english = {
   forwarded: "مُعاد توجيهها",
   moreActions: "إجراءات أخرى",
   copyText: "نسخ النص",
+  copyCode: "نسخ الشفرة",
+  codeCopied: "تم النسخ",
   pinMessage: "تثبيت",
   unpinMessage: "إلغاء التثبيت",
   deleteQuestion: "هل تريد حذف هذه الرسالة؟",

@@ -30,6 +30,8 @@ export const screens: typeof english = {
   actionsFor: name => `إجراءات ${name}`,
   saved: "تم الحفظ",
   noResults: "لا توجد نتائج",
+  searchFrom: "المرسل",
+  searchIn: "في المحادثة",
   online: "متصل",
   lastSeen: time => `آخر ظهور ${time}`,
 

@@ -6,6 +6,7 @@ const count = plural("en");
 export const conversation = {
   conversations: "Conversations",
   noConversations: "No conversations yet",
+  unnamedGroup: "Unnamed group",
   messages: "Messages",
   noMessages: "No messages yet",
   mutedSign: "Muted",
@@ -48,7 +49,7 @@ export const conversation = {
   replyCount: (n: number) => count(n, { one: "# reply", other: "# replies" }),
   unreadReplies: (n: number) => `${n} unread in threads`,
   thread: "Thread",
-  threadIn: (parent: string) => `Thread in ${parent}`,
+  threads: "Threads",
   threadTitle: (parent: string, root: string) => `${parent}: ${root}`,
   threadRoot: "First message of the thread",
   showInConversation: "Show in the conversation",
@@ -68,6 +69,7 @@ export const conversation = {
 
   message: "Message",
   send: "Send",
+  mentionAll: "Notify all members",
   emoji: "Emoji",
   attach: "Attach files",
   removeFile: (name: string) => `Remove ${name}`,
@@ -89,6 +91,8 @@ export const conversation = {
   forwarded: "Forwarded",
   moreActions: "More actions",
   copyText: "Copy the text",
+  copyCode: "Copy the code",
+  codeCopied: "Copied",
   pinMessage: "Pin",
   unpinMessage: "Unpin",
   deleteQuestion: "Delete this message?",

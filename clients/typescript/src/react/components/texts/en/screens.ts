@@ -30,6 +30,8 @@ export const screens = {
   actionsFor: (name: string) => `Actions for ${name}`,
   saved: "Saved",
   noResults: "Nothing found",
+  searchFrom: "Sent by",
+  searchIn: "Sent in",
   online: "Online",
   lastSeen: (time: string) => `Last seen ${time}`,
 

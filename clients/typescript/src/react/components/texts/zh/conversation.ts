@@ -3,6 +3,7 @@ import type { conversation as english } from "../en/conversation.ts";
 export const conversation: typeof english = {
   conversations: "会话",
   noConversations: "还没有会话",
+  unnamedGroup: "未命名群组",
   messages: "消息",
   noMessages: "还没有消息",
   mutedSign: "已静音",
@@ -44,7 +45,7 @@ export const conversation: typeof english = {
   replyCount: n => `${n} 条回复`,
   unreadReplies: n => `话题中有 ${n} 条未读`,
   thread: "话题",
-  threadIn: parent => `${parent} 中的话题`,
+  threads: "话题",
   threadTitle: (parent, root) => `${parent}：${root}`,
   threadRoot: "话题的第一条消息",
   showInConversation: "在会话中查看",
@@ -64,6 +65,7 @@ export const conversation: typeof english = {
 
   message: "消息",
   send: "发送",
+  mentionAll: "提醒所有成员",
   emoji: "表情",
   attach: "添加文件",
   removeFile: name => `移除 ${name}`,
@@ -85,6 +87,8 @@ export const conversation: typeof english = {
   forwarded: "已转发",
   moreActions: "更多操作",
   copyText: "复制文字",
+  copyCode: "复制代码",
+  codeCopied: "已复制",
   pinMessage: "置顶",
   unpinMessage: "取消置顶",
   deleteQuestion: "删除这条消息？",

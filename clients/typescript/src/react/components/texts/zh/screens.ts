@@ -27,6 +27,8 @@ export const screens: typeof english = {
   actionsFor: name => `对 ${name} 的操作`,
   saved: "已保存",
   noResults: "没有结果",
+  searchFrom: "发送者",
+  searchIn: "所在会话",
   online: "在线",
   lastSeen: time => `最后在线：${time}`,
 
