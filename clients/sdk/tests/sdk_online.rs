@@ -504,13 +504,12 @@ async fn lists_tell_threads_and_mentions_from_conversations() -> Result<(), cari
 
 #[tokio::test]
 #[ignore = "needs a node: clients/sdk/test.sh"]
-async fn original_of_a_live_repost_is_read() -> Result<(), carillon_sdk::Error> {
+async fn original_of_a_repost_in_a_timeline_is_read() -> Result<(), carillon_sdk::Error> {
     let (chat, _directory) = online("reposter").await;
-    let (posts, feed) = tokio::try_join!(chat.timeline("posts:reposter"), chat.feed())?;
-    posts.send("First light").await?;
-    until_sent(&posts, 1).await;
-    let seq = posts.items()[0].seq.expect("sent");
-    feed.repost("posts:reposter", seq, "again").await?;
+    let feed = chat.feed().await?;
+    feed.post("First light").await?;
+    feed.repost("posts:reposter", 1, "again").await?;
+    let posts = chat.timeline("posts:reposter").await?;
     until_sent(&posts, 2).await;
     let item = posts.items()[1].clone();
     let original = chat.original(item.repost().expect("a repost")).await?;

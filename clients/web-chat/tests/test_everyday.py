@@ -192,7 +192,8 @@ def test_file_name_cannot_disguise_its_type(alice, bob, visit):
     media = {"url": "https://a.example/a", "name": "invoice\u202efdp.exe"}
     bob.say(f"@{alice.id}", "", attachments=[{"file": {"media": media}, "fallback": media["name"]}])
     page = open_group(visit, alice, "Bob")
-    page.shows(".carillon-card b, .carillon-row-preview", *["invoice\ufffdfdp.exe"] * 2)
+    # The preview is the fallback, which only the components clean. The node cleans the name.
+    page.shows(".carillon-card b, .carillon-row-preview", "invoice\ufffdfdp.exe", "invoice_fdp.exe")
 
 
 def test_foreign_picture_does_not_load_under_another_spelling(alice, bob, visit, tmp_path):
