@@ -3,6 +3,7 @@ import {
   openChat,
   type Chat,
   type ConversationList,
+  type ConversationRow,
   type Store,
   type Timeline,
   type TimelineItem,
@@ -13,6 +14,10 @@ import { sendFiles } from "../../src/messenger/index.ts";
 
 /** A command as the driver sends it. For `send_file` the runner's process adds the file in Base64. */
 export type Command = Record<string, any>;
+
+function rowScreen({ id, title, preview, unread, mentions, pinned, draft }: ConversationRow) {
+  return { id, title, preview, unread, mentions, pinned, draft };
+}
 
 function itemScreen(item: TimelineItem) {
   const { id, seq, sender, kind, text, edited, reactions, content, delivery, thread } = item;
@@ -53,7 +58,7 @@ export function commands(print: (line: string) => void, storeIn: (directory: str
     show(chat.status, ({ state, error }) => ({ view: "status", state, reason: error?.reason ?? "" }));
     show((list = chat.conversations()), ({ rows, unreadTotal, hasMore }) => ({
       view: "list",
-      rows: rows.map(({ picture, muted, markedUnread, activeAtMs, root, summary, ...row }) => row),
+      rows: rows.map(rowScreen),
       unread_total: unreadTotal,
       has_more: hasMore,
     }));
