@@ -67,6 +67,7 @@ async fn write_with_calls(mut chat: Chat, user: &str, conversation: String, node
 async fn last_seq(cluster: &Cluster, reader: &str, conversation: &str) -> Result<u64> {
     let request = v1::GetConversationRequest {
         conversation_id: conversation.to_owned(),
+        preview: false,
     };
     let mut chat = rpc::chat(&cluster.node(1).addresses().client)?;
     let answer = chat.get_conversation(rpc::as_user(reader, request)).await?;

@@ -278,7 +278,16 @@ async fn users_reply_to_old_messages_once_version_2_is_finalized() -> Result<()>
         })),
     });
     let repost = rpc::send_request("posts:ben", "early", repost);
+    let link = json!({"text": "#", "styles": [{"length": 1, "group_id": "team"}]});
+    let link = rpc::send_request("team", "link", from_value(link)?);
+    let allowing = json!({"conversation_id": "team", "update": {"allow_preview": true}});
+    let allowing: v1::UpdateConversationRequest = from_value(allowing)?;
+    let preview: v1::GetConversationRequest =
+        from_value(json!({"conversation_id": "team", "preview": true}))?;
     for early in [
+        ben.call(link).await.err(),
+        ben.call(preview).await.err(),
+        api(&cluster, "ann")?.call(allowing).await.err(),
         ben.call(of_posts).await.err(),
         ben.call(repost).await.err(),
         ben.send("thread:2,team", text("early")).await.err(),

@@ -8,8 +8,9 @@ use anyhow::{Context as _, Result, ensure};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use carillon_auth::api_keys::DEVELOPMENT_SECRET;
 use carillon_auth::issuers::FETCH_INTERVAL_MIN;
-use carillon_client::{Client, ClientError, proto as v1};
+use carillon_client::{Client, ClientError, Credentials, proto as v1};
 use carillon_proto::admin::{ProblemKind, Severity};
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterCredentials, ClusterOptions, since_epoch};
@@ -286,5 +287,34 @@ async fn revoked_key_ends_tokens_and_invite_codes(
     let error = joined.as_ref().err().and_then(ClientError::api_error);
     let is_denied = error.is_some_and(|error| error.reason == "CONVERSATION_NOT_FOUND");
     ensure!(is_denied, "the thief's code is not rejected: {joined:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn development_mode_checks_the_tokens_that_it_gets() -> Result<()> {
+    let key = Key::new("known");
+    let provider = Provider::start(vec![key.jwk()]).await?;
+    let cluster = Cluster::start(ClusterOptions {
+        nodes: 1,
+        shards: 1,
+        replication_factor: 1,
+        extra_config: provider.config(),
+        ..ClusterOptions::default()
+    })
+    .await?;
+    let call = async |credentials: Credentials| {
+        let client = Client::builder(cluster.client_addresses()).user("acme:ann");
+        let api = client
+            .credentials(credentials)
+            .call_timeout(CALL_LIMIT)
+            .api()?;
+        api.list_conversations(1, "").await.map(drop)
+    };
+    let bearing = |token: &str| Credentials::default().loopback().token(token);
+
+    call(bearing(&provider.token(&key, 0))).await?;
+    ensure_invalid(&call(bearing(&provider.token(&Key::new("known"), 0))).await)?;
+    call(bearing(DEVELOPMENT_SECRET)).await?;
+    call(Credentials::default()).await?;
     Ok(())
 }

@@ -131,7 +131,10 @@ impl Ann {
 
     async fn group(&self) -> Result<v1::Conversation> {
         let conversation_id = GROUP.to_owned();
-        let request = v1::GetConversationRequest { conversation_id };
+        let request = v1::GetConversationRequest {
+            conversation_id,
+            preview: false,
+        };
         let answer = self.chat.clone().get_conversation(as_ann(request)).await?;
         answer.into_inner().conversation.context("no group")
     }

@@ -31,6 +31,7 @@ use super::backup;
 use super::tiers::api;
 
 const SEPARATOR: &str = "CARILLON_NODE__CLUSTER__TENANT_SEPARATOR";
+const SEARCHABLE: &str = "CARILLON_NODE__CLIENTS__SEARCHABLE";
 const EVE: &str = "evil.eve";
 /// Time limit until the search index has a post.
 const INDEXED_LIMIT: Duration = Duration::from_secs(20);
@@ -55,11 +56,13 @@ const OPEN_FIELDS: [&str; 2] = [
 ];
 
 fn options(separator: Option<&str>) -> ClusterOptions {
+    let mut env = BTreeMap::from([(SEARCHABLE.to_owned(), "true".to_owned())]);
+    env.extend(separator.map(|one| (SEPARATOR.to_owned(), one.to_owned())));
     ClusterOptions {
         nodes: 1,
         shards: 2,
         replication_factor: 1,
-        env: BTreeMap::from_iter(separator.map(|one| (SEPARATOR.to_owned(), one.to_owned()))),
+        env,
         ..ClusterOptions::default()
     }
 }
@@ -215,6 +218,13 @@ async fn check_names(cluster: &Cluster, tenant: &str) -> Result<()> {
     let ids = Vec::from_iter(page.profiles.into_iter().map(|one| one.user_id));
     assert_eq!(ids, [format!("{tenant}.jo")]);
     assert_eq!(page.next_page_token, "");
+    let all: v1::SearchProfilesRequest = from_value(json!({"all": true}))?;
+    let everyone = ann.call(all).await?.profiles;
+    ensure!(
+        everyone.iter().any(|one| one.user_id == ids[0]),
+        "{everyone:?}"
+    );
+    ensure!(everyone.iter().all(|one| one.user_id.starts_with(tenant)));
     for query in ["acme.jo", "@acme.jo"] {
         ensure!(ann.call(people(query)?).await?.profiles.is_empty());
     }

@@ -25,7 +25,7 @@ const THREAD_CALLS: [&str; 9] = [
 ];
 
 /// Makes each call that names a conversation, and returns its name and outcome.
-async fn outcomes(
+pub async fn outcomes(
     cast: &Cast,
     user: &str,
     id: &str,

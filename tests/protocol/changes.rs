@@ -144,6 +144,7 @@ async fn group_permissions_are_enforced() -> Result<()> {
     assert_eq!(changed.send_permission(), GroupPermission::Admins);
     let request = v1::GetConversationRequest {
         conversation_id: group.clone(),
+        preview: false,
     };
     let mut elsewhere = cast.chat(3)?;
     let seen = elsewhere.get_conversation(rpc::as_user(&carol, request));

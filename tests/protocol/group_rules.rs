@@ -92,6 +92,7 @@ async fn second_account_of_removed_or_banned_agent_cannot_join_support_team() ->
     let invite_code = created.into_inner().invite_code;
     let request = v1::GetConversationRequest {
         conversation_id: team.clone(),
+        preview: false,
     };
     let shown = chat.get_conversation(rpc::as_user(&eve, request)).await?;
     assert!(!names(shown.get_ref(), &invite_code), "{shown:?}");

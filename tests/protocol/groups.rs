@@ -215,6 +215,7 @@ async fn rejects_invalid_group_creation() -> Result<()> {
     }
     let group = v1::GetConversationRequest {
         conversation_id: id,
+        preview: false,
     };
     let outcome = chat.get_conversation(rpc::as_user(&alice, group)).await;
     rpc::assert_rejected(outcome, Code::NotFound, "CONVERSATION_NOT_FOUND");
@@ -357,6 +358,7 @@ async fn removed_member_gets_system_message_and_nothing_later() -> Result<()> {
 
     let get = v1::GetConversationRequest {
         conversation_id: group.clone(),
+        preview: false,
     };
     let outcome = cast
         .chat(1)?

@@ -111,6 +111,7 @@ async fn notes_to_oneself_have_one_member_and_are_never_unread() -> Result<()> {
 
     let request = v1::GetConversationRequest {
         conversation_id: notes.clone(),
+        preview: false,
     };
     let conversation = chat.get_conversation(rpc::as_user(&alice, request));
     let conversation = conversation.await?.into_inner().conversation;

@@ -199,6 +199,7 @@ async fn messages_return_to_inboxes_when_large_group_shrinks() -> Result<()> {
         cast.remove(&alice, &group, &carol).await?;
         let request = v1::GetConversationRequest {
             conversation_id: group.clone(),
+            preview: false,
         };
         let found = chat.get_conversation(rpc::as_user(&alice, request)).await?;
         let found = found.into_inner().conversation.context("no group")?;

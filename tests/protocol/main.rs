@@ -36,6 +36,7 @@ mod pages;
 mod partials;
 mod per_user_state;
 mod presence;
+mod previews;
 mod push_requests;
 mod reach;
 mod read_marks;

@@ -154,6 +154,7 @@ async fn profiles(api: &Api, query: &str) -> Result<Vec<String>> {
             query: query.to_owned(),
             page_size: 1,
             page_token,
+            all: false,
         };
         let page = api.call(request).await?;
         ensure!(page.profiles.len() <= 1, "{page:?}");

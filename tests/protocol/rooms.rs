@@ -21,6 +21,7 @@ impl Cast {
     async fn visitors(&self, user: &str, room: &str) -> Result<u32> {
         let request = v1::GetConversationRequest {
             conversation_id: room.to_owned(),
+            preview: false,
         };
         let mut chat = self.chat(1)?;
         let answer = chat.get_conversation(rpc::as_user(user, request)).await;

@@ -124,6 +124,7 @@ async fn support_conversation_is_assigned_closed_and_rated() -> Result<()> {
     assert_eq!(none.expect_err("rejected").code(), Code::InvalidArgument);
     let request = v1::GetConversationRequest {
         conversation_id: of(&ann),
+        preview: false,
     };
     let conversation = chat.get_conversation(rpc::as_user(&lead, request)).await?;
     let conversation = conversation.into_inner().conversation.context("none")?;

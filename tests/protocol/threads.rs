@@ -137,7 +137,13 @@ async fn wait_left(cast: &Cast, user: &str, thread: &str) -> Result<()> {
 
 pub async fn conversation(cast: &Cast, user: &str, id: &str) -> Result<v1::Conversation> {
     let conversation_id = id.to_owned();
-    let request = rpc::as_user(user, v1::GetConversationRequest { conversation_id });
+    let request = rpc::as_user(
+        user,
+        v1::GetConversationRequest {
+            conversation_id,
+            preview: false,
+        },
+    );
     let answer = cast.client(3).get_conversation(request).await?;
     answer.into_inner().conversation.context("no conversation")
 }

@@ -94,6 +94,7 @@ impl Range {
             page_token: self.page_token,
             min_seq: self.min_seq,
             without_deleted: self.without_deleted,
+            preview: false,
         }
     }
 }

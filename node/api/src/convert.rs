@@ -499,6 +499,7 @@ pub fn conversation(summary: &ConversationSummary) -> v1::Conversation {
         mention_all_permission: group_permission(summary.rules.mention_all_permission).into(),
         list_members_permission: group_permission(summary.rules.list_members_permission).into(),
         reply_permission: reply_permission.into(),
+        allow_preview: summary.rules.allow_preview,
         // It depends on the reader.
         root: None,
         first_seq: summary.trimmed_through.next().0,

@@ -114,12 +114,10 @@ impl Config {
     /// authentication, unless the configuration asks for it.
     fn validate_development(&self) -> Result<(), ConfigError> {
         let invalid = |field, problem: String| Err(ConfigError::Invalid { field, problem });
-        for (field, is_there) in [("tls", self.tls.is_some()), ("auth", self.auth.is_some())] {
-            if is_there {
-                let problem = "is not used in development mode: start the node without --dev, or \
-                               remove the section";
-                return invalid(field, problem.into());
-            }
+        if self.tls.is_some() {
+            let problem = "is not used in development mode: start the node without --dev, or \
+                           remove the section";
+            return invalid("tls", problem.into());
         }
 
         // `expose_dev` opens only the ports for clients and browsers, never those for nodes and

@@ -130,8 +130,8 @@ pub struct Config {
     pub join: Option<Join>,
     /// Certificates. Required except in development mode.
     pub tls: Option<TlsConfig>,
-    /// Authentication of clients. Without it no client can authenticate, except in development
-    /// mode.
+    /// Authentication of clients. Without it no client can authenticate. In development mode, a call
+    /// needs no credential, and this section makes the node check those that it gets.
     pub auth: Option<AuthConfig>,
     /// Placement of replicas on this node.
     #[serde(default)]

@@ -497,17 +497,13 @@ fn only_development_mode_works_without_certificates() {
     let exposed = |text: &str| text.replace("[listen]", "[listen]\nexpose_dev = true");
     let open_client = exposed(&MINIMAL.replace("127.0.0.1:1\"", "0.0.0.0:1\""));
     load(&open_client, Mode::Development).expect("valid on request");
+    load(&format!("{MINIMAL}{auth}"), Mode::Development).expect("tokens without TLS");
     for (text, mode, says) in [
         (MINIMAL.to_owned(), Mode::Production, "tls: is missing"),
         (
             format!("{MINIMAL}{tls}"),
             Mode::Development,
             "tls: is not used in development",
-        ),
-        (
-            format!("{MINIMAL}{auth}"),
-            Mode::Development,
-            "auth: is not used in development",
         ),
         (
             MINIMAL.replace("127.0.0.1:1\"", "0.0.0.0:1\""),

@@ -459,11 +459,11 @@ pub fn version_with(known: ClusterVersion, command: &[u8]) -> ClusterVersion {
 /// Whether a command of cluster version 1 has a field or a value that version 2 has added.
 fn has_field_of_version_2(command: &Command) -> bool {
     match command {
-        Command::CreateGroup(create) => create.settings.reply_permission.is_some(),
+        Command::CreateGroup(create) => create.settings.needs_version_2(),
         Command::ChangeGroup(ChangeGroup {
             change: GroupChange::Settings(change),
             ..
-        }) => change.reply_permission.is_some(),
+        }) => change.needs_version_2(),
         Command::ChangeFollowers(ChangeFollowers {
             change: FollowersChange::Rules {
                 reply_permission, ..

@@ -26,9 +26,11 @@ static FEATURES: &[Feature] = &[
         !config.clients.reserved_calls.is_empty() || !config.clients.reserved_kinds.is_empty()
     }),
     ("consent", ClusterVersion::V1, |_| true),
+    ("directory", ClusterVersion::V2, |_| true),
     ("draft_versions", ClusterVersion::V2, |_| true),
     ("feeds", ClusterVersion::V1, |_| true),
     ("filters", ClusterVersion::V1, |_| true),
+    ("group_links", ClusterVersion::V2, |_| true),
     ("history_generation", ClusterVersion::V1, |_| true),
     (IDEMPOTENCY_KEYS_FEATURE, ClusterVersion::V2, |_| true),
     ("image_previews", ClusterVersion::V1, |_| true),

@@ -86,6 +86,7 @@ impl Shards {
             user: user.clone(),
             conversation: id.clone(),
             with_invitations: false,
+            with_preview: false,
         };
         self.query(query, deadline).await
     }

@@ -49,7 +49,7 @@ static CONTENT: LazyLock<MessageDescriptor> = LazyLock::new(|| json::descriptor(
 #[derive(Clone, Copy, PartialEq)]
 enum Field {
     Conversation,
-    /// A user or a support team.
+    /// A user, a group or a support team.
     Id,
     /// Nothing that selects the data of a tenant.
     Other,
@@ -62,9 +62,8 @@ impl Field {
         Some(match name {
             "conversation_id" | "conversation_ids" => Field::Conversation,
             "user_id" | "user_ids" | "member_id" | "member_ids" | "mentioned_user_ids"
-            | "sender_id" | "agent_id" | "new_owner_id" | "team_id" | "support_team_ids" => {
-                Field::Id
-            }
+            | "sender_id" | "agent_id" | "new_owner_id" | "team_id" | "support_team_ids"
+            | "group_id" => Field::Id,
             // These select only within the user's own lists, or within a checked conversation.
             "page_token" | "changed_after" | "query" | "invite_code" | "client_message_id"
             | "request_id" | "device_id" => Field::Other,

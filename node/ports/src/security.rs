@@ -2,8 +2,8 @@
 //! reloaded.
 //!
 //! All ports share one [`Security`], and ask it who makes a call. *Development mode* is a
-//! configuration without TLS: it checks no credentials, and a call without one is of
-//! `Caller::Anyone`.
+//! configuration without TLS. A call without a credential is then of `Caller::Anyone`, and the node
+//! checks credentials only if the configuration has the section `auth`.
 //!
 //! Owner of the state: [`Security`]. Invariants: outside development mode, all ports are encrypted
 //! except the one for metrics and probes; if files cannot be used, the previous credentials stay
@@ -31,8 +31,8 @@ use carillon_core::users::credential::{Credential, TrustedKeys};
 use carillon_core::{ConversationId, TimestampMs, UserId};
 use carillon_proto::methods::Method;
 use carillon_telemetry::failure_streak::FailureStreak;
-use http::HeaderMap;
 use http::header::{AUTHORIZATION, COOKIE};
+use http::{HeaderMap, HeaderValue};
 use tokio::sync::watch;
 
 use crate::console_links::ConsoleLinks;
@@ -46,7 +46,9 @@ pub const SESSION_COOKIE: &str = "__Host-carillon-session";
 /// The credentials that this node accepts and shows: certificates, token keys and API keys.
 pub struct Security {
     /// None in development mode.
-    state: Option<SecurityState>,
+    tls: Option<Arc<Tls>>,
+    /// None in development mode without the section `auth`.
+    credentials: Option<Credentials>,
     /// Counts changes of the accepted credentials.
     changes: watch::Sender<u64>,
     failures: AtomicU64,
@@ -57,9 +59,24 @@ pub struct Security {
     random_session_key: Arc<SessionKeys>,
 }
 
-struct SecurityState {
-    tls: Arc<Tls>,
-    credentials: Credentials,
+/// Reads the keys of tokens, the API keys and the keys of sessions.
+fn load_credentials(config: &Config) -> anyhow::Result<Credentials> {
+    let auth = config.auth.clone().unwrap_or_default();
+    if auth.jwks.is_none() && auth.issuers.is_empty() && auth.api_keys.is_none() {
+        tracing::warn!("no client can authenticate: set auth.jwks, auth.issuers or auth.api_keys");
+    }
+    if auth.jwks.is_some() && auth.audience.is_none() {
+        tracing::warn!("tokens for any audience are accepted: set auth.audience");
+    }
+    for warning in config.tenant_warnings() {
+        tracing::warn!("{warning}");
+    }
+    Credentials::load(auth.files(), auth.rules())
+        .and_then(|credentials| credentials.with_issuers(auth.issuer_settings()))
+        .context("configuration section auth")?
+        .with_tenant_separator(config.cluster.tenant_separator)
+        .with_session_keys(config.console.session_keys.clone())
+        .context("configuration section console")
 }
 
 impl Security {
@@ -69,38 +86,16 @@ impl Security {
     /// When a file cannot be used.
     pub fn load(config: &Config) -> anyhow::Result<Arc<Self>> {
         // The configuration check guarantees that only development mode has no `tls` section.
-        let state = match &config.tls {
-            Some(tls) => {
-                let auth = config.auth.clone().unwrap_or_default();
-                if auth.jwks.is_none() && auth.issuers.is_empty() && auth.api_keys.is_none() {
-                    tracing::warn!(
-                        "no client can authenticate: set auth.jwks, auth.issuers or auth.api_keys"
-                    );
-                }
-                if auth.jwks.is_some() && auth.audience.is_none() {
-                    tracing::warn!("tokens for any audience are accepted: set auth.audience");
-                }
-                let tls = Tls::with_clock(&config.cluster_name, tls.files(), clock::system_time);
-                let tls = tls.map(|tls| tls.reached_at(&config.peer_address()));
-                let credentials = Credentials::load(auth.files(), auth.rules())
-                    .and_then(|credentials| credentials.with_issuers(auth.issuer_settings()));
-                let credentials = credentials
-                    .context("configuration section auth")?
-                    .with_tenant_separator(config.cluster.tenant_separator);
-                for warning in config.tenant_warnings() {
-                    tracing::warn!("{warning}");
-                }
-                let credentials =
-                    credentials.with_session_keys(config.console.session_keys.clone());
-                Some(SecurityState {
-                    tls: Arc::new(tls.context("configuration section tls")?),
-                    credentials: credentials.context("configuration section console")?,
-                })
-            }
-            None => None,
-        };
+        let has_credentials = config.tls.is_some() || config.auth.is_some();
+        let credentials = has_credentials.then(|| load_credentials(config));
+        let credentials = credentials.transpose()?;
+        let tls = config.tls.as_ref().map(|tls| {
+            let tls = Tls::with_clock(&config.cluster_name, tls.files(), clock::system_time);
+            tls.map(|tls| Arc::new(tls.reached_at(&config.peer_address())))
+        });
         Ok(Arc::new(Self {
-            state,
+            tls: tls.transpose().context("configuration section tls")?,
+            credentials,
             changes: watch::Sender::new(0),
             failures: AtomicU64::new(0),
             reloads: FailureStreak::default(),
@@ -111,7 +106,17 @@ impl Security {
 
     /// The certificates; `None` in development mode.
     pub fn tls(&self) -> Option<&Arc<Tls>> {
-        self.state.as_ref().map(|state| &state.tls)
+        self.tls.as_ref()
+    }
+
+    /// Whether the node verifies the credentials that it gets.
+    pub fn checks_credentials(&self) -> bool {
+        self.credentials.is_some()
+    }
+
+    /// The credentials of the console; `None` in development mode, where it has no login.
+    fn console_credentials(&self) -> Option<&Credentials> {
+        self.credentials.as_ref().filter(|_| self.tls.is_some())
     }
 
     /// When the first of the node's certificates expires, in seconds since 1970; `None` in
@@ -123,8 +128,8 @@ impl Security {
     /// The name of each API key that expires within `time` or has expired, with the time that it has
     /// left. The earliest comes first.
     pub fn expiring_api_keys(&self, time: Duration) -> Vec<(String, Duration)> {
-        let all = self.state.iter();
-        all.flat_map(|state| state.credentials.api_key_expiries())
+        let all = self.credentials.iter();
+        all.flat_map(Credentials::api_key_expiries)
             .map(|(name, at_s)| (name, Duration::from_secs(at_s.saturating_sub(now_s()))))
             .filter(|(_, left)| *left < time)
             .collect()
@@ -150,16 +155,19 @@ impl Security {
         headers: &HeaderMap,
         connection: Option<&ConnectionInfo>,
     ) -> Result<Caller, Failure> {
-        let Some(state) = &self.state else {
-            // Development mode rejects no caller. Its fixed secret only lets a caller act as a
-            // backend.
-            let given = headers.get(AUTHORIZATION).and_then(|all| all.to_str().ok());
-            return Ok(
-                match given.and_then(|given| given.strip_prefix("Bearer ")) {
-                    Some(DEVELOPMENT_SECRET) => Caller::Backend(ApiKey::development()),
-                    _ => Caller::Anyone,
-                },
-            );
+        if self.tls.is_none() {
+            // Development mode needs no credential. Its fixed secret lets a caller act as a backend.
+            let given = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
+            match given.map(|given| given.strip_prefix(b"Bearer ")) {
+                None => return Ok(Caller::Anyone),
+                Some(secret) if secret == Some(DEVELOPMENT_SECRET.as_bytes()) => {
+                    return Ok(Caller::Backend(ApiKey::development()));
+                }
+                Some(_) => {}
+            }
+        }
+        let Some(credentials) = &self.credentials else {
+            return Ok(Caller::Anyone);
         };
         let mut given = headers.get_all(AUTHORIZATION).iter();
         if let Some(authorization) = given.next() {
@@ -169,7 +177,7 @@ impl Security {
             }
             // A header that is not text cannot be a valid credential.
             let authorization = authorization.to_str().unwrap_or_default();
-            let caller = state.credentials.identify(Some(authorization), now_s());
+            let caller = credentials.identify(Some(authorization), now_s());
             return caller.map_err(unauthenticated);
         }
         // The *owner* is the identity in the client certificate. It counts only without a header,
@@ -185,14 +193,14 @@ impl Security {
     /// # Errors
     /// `UNAUTHENTICATED`.
     pub fn console_caller(&self, headers: &HeaderMap) -> Result<Caller, Failure> {
-        let Some(state) = &self.state else {
+        let Some(credentials) = self.console_credentials() else {
             return Ok(Caller::Anyone);
         };
         let Some(cookie) = cookie(headers, SESSION_COOKIE) else {
             let message = "no session; sign in to the console";
             return Err(Failure::new(Reason::CredentialMissing, message));
         };
-        let caller = state.credentials.identify_session(cookie, now_s());
+        let caller = credentials.identify_session(cookie, now_s());
         caller.map_err(unauthenticated)
     }
 
@@ -201,24 +209,23 @@ impl Security {
     /// # Errors
     /// `UNAUTHENTICATED`.
     pub fn sign_in(&self, api_key: &str) -> Result<ConsoleSession, Failure> {
-        let state = self.state.as_ref();
-        let state = state.ok_or_else(|| unauthenticated(AuthenticationError::UnknownApiKey))?;
-        state
-            .credentials
+        self.console_credentials()
+            .ok_or_else(|| unauthenticated(AuthenticationError::UnknownApiKey))?
             .sign_in(api_key, now_s())
             .map_err(unauthenticated)
     }
 
     /// Whether an API key can sign in to the console.
     pub fn has_console_keys(&self) -> bool {
-        let state = self.state.as_ref();
-        state.is_some_and(|state| state.credentials.has_console_keys())
+        self.console_credentials()
+            .is_some_and(Credentials::has_console_keys)
     }
 
     /// The keys that sign what the console gives to browsers.
     pub fn session_keys(&self) -> Arc<SessionKeys> {
-        let state = self.state.as_ref();
-        let keys = state.and_then(|state| state.credentials.session_keys());
+        let keys = self
+            .console_credentials()
+            .and_then(Credentials::session_keys);
         keys.unwrap_or_else(|| self.random_session_key.clone())
     }
 
@@ -232,26 +239,31 @@ impl Security {
     /// # Errors
     /// `UNAUTHENTICATED`.
     pub fn revalidate(&self, caller: &Caller) -> Result<(), Failure> {
-        let Some(state) = &self.state else {
-            return Ok(());
-        };
-        let known = state.credentials.revalidate(caller, now_s());
-        known.map_err(unauthenticated)
+        match &self.credentials {
+            Some(credentials) if !self.is_of_development(credential_of(caller)) => {
+                let known = credentials.revalidate(caller, now_s());
+                known.map_err(unauthenticated)
+            }
+            _ => Ok(()),
+        }
     }
 
-    /// Verifies a user's token as [`Self::caller`] does, and explains each check. `None` in
-    /// development mode.
+    /// Whether a credential counts without a check: none, or the fixed key, in development mode.
+    fn is_of_development(&self, credential: Credential) -> bool {
+        self.tls.is_none()
+            && (credential == Credential::Anonymous
+                || credential == Credential::ApiKey(ApiKey::development().thumbprint.short()))
+    }
+
+    /// Verifies a user's token as [`Self::caller`] does, and explains each check. `None` if the
+    /// node checks no credentials.
     pub fn explain_token(&self, token: &str) -> Option<(Option<Token>, Vec<TokenCheck>)> {
-        let state = self.state.as_ref()?;
-        Some(state.credentials.explain_token(token, now_s()))
+        Some(self.credentials.as_ref()?.explain_token(token, now_s()))
     }
 
     /// The issuers whose tokens this node accepts.
     pub fn issuers(&self) -> &[Arc<Issuer>] {
-        match &self.state {
-            Some(state) => state.credentials.issuers(),
-            None => &[],
-        }
+        self.credentials.as_ref().map_or(&[], Credentials::issuers)
     }
 
     /// Tells the watchers that the accepted credentials have changed.
@@ -300,9 +312,10 @@ impl Security {
     /// The result also has the errors of the node's other credentials, such as those of its stores.
     fn reload(&self) -> anyhow::Result<()> {
         let mut errors = Vec::new();
-        if let Some(SecurityState { tls, credentials }) = &self.state {
+        if let Some(tls) = &self.tls {
             errors.extend(tls.reload().err().map(|error| error.to_string()));
-
+        }
+        if let Some(credentials) = &self.credentials {
             // A revoked key must close its streams, also while another file is unusable.
             let before = credentials.fingerprint();
             let reloaded = credentials.reload();
@@ -328,9 +341,11 @@ impl TrustedKeys for Security {
         user: &UserId,
         conversation: Option<&ConversationId>,
     ) -> bool {
-        let Some(SecurityState { credentials, .. }) = &self.state else {
-            return credential == Credential::Anonymous
-                || credential == Credential::ApiKey(ApiKey::development().thumbprint.short());
+        if self.is_of_development(credential) {
+            return true;
+        }
+        let Some(credentials) = &self.credentials else {
+            return false;
         };
         match credential {
             // No key vouches for such a record, so it acts only in development mode.

@@ -73,6 +73,7 @@ messages:
     link_url: nonempty max=URL_BYTES_MAX
     user_id: nonempty user_id
     code_language: max=CUSTOM_TYPE_BYTES_MAX
+    group_id: nonempty group_id
   Attachment:
     fallback: max=DESCRIPTION_BYTES_MAX
     kind: required

@@ -135,6 +135,8 @@ queries! {
             conversation: ConversationId,
             /// Also answers invited users, and adds the invite code for members who may see it.
             with_invitations: bool,
+            /// Also answers users outside of a public group. Needs cluster version 2.
+            with_preview: bool,
         } -> v1::Conversation;
 
         /// The read positions of the other members.

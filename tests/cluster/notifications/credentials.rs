@@ -196,7 +196,10 @@ impl Records {
 
         let conversation_id = self.group.clone();
         let shown = own
-            .call(v1::GetConversationRequest { conversation_id })
+            .call(v1::GetConversationRequest {
+                conversation_id,
+                preview: false,
+            })
             .await?;
         let shown = shown.conversation.context("no group")?.invite_code;
         ensure!((shown == self.invite_code) == is_trusted, "{shown:?}");

@@ -182,6 +182,7 @@ function Settings({ id, conversation: one = {}, ...data }: InspectConversationRe
             "May add members": enumWords(one.add_members_permission, 2),
             "May mention all": enumWords(one.mention_all_permission, 2),
             "May list members": enumWords(one.list_members_permission, 2),
+            Preview: one.allow_preview && "allowed",
           }),
           "May reply": one.reply_permission && enumWords(one.reply_permission, 2),
           Support: enumWords(one.support?.state, 2),

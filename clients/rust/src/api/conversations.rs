@@ -85,6 +85,7 @@ impl Api {
     ) -> Result<v1::Conversation, ClientError> {
         let request = v1::GetConversationRequest {
             conversation_id: conversation.into().into(),
+            preview: false,
         };
         let answer = self.call(request).await?;
         present(answer.conversation, "get_conversation")

@@ -353,6 +353,7 @@ impl Chat {
     async fn find(&self, id: &str) -> Result<v1::GetConversationResponse> {
         let request = v1::GetConversationRequest {
             conversation_id: id.to_owned(),
+            preview: false,
         };
         match self.call(request).await {
             Err(error) if error.reason == "CONVERSATION_NOT_FOUND" => Ok(Default::default()),

@@ -110,6 +110,7 @@ impl Population {
         loop {
             let request = v1::GetConversationRequest {
                 conversation_id: id.clone(),
+                preview: false,
             };
             let answer = chat.get_conversation(request_as(&self.users[0], request)?);
             let present = answer.await?.into_inner().conversation;

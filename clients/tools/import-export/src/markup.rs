@@ -336,7 +336,7 @@ mod tests {
                     format!("{:?}", Emphasis::try_from(number).expect("an emphasis"))
                 }
                 Style::LinkUrl(url) => url,
-                Style::UserId(user) => user,
+                Style::UserId(id) | Style::GroupId(id) => id,
                 Style::CodeLanguage(language) => format!("block{language}"),
             };
             described += &format!(" | {name}={}", String::from_utf16_lossy(words));

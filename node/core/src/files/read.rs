@@ -86,7 +86,9 @@ pub fn sees_file(
 ) -> bool {
     // The uses of a user sort from the widest audience to the narrowest, so the first one decides.
     match (holder, first_use(view, holder, *file)) {
-        (Holder::Conversation(id), Some(_)) => Reader::new(view, id, user, now).sees_file(*file),
+        (Holder::Conversation(id), Some(_)) => Reader::new(view, id, user, now)
+            .with_preview(true)
+            .sees_file(*file),
         (Holder::User(owner), Some(FileUse::Avatar)) => !matches!(
             crate::read::user(view, owner).account,
             Account::Deleted { .. }

@@ -144,9 +144,18 @@ pub struct GroupRules {
     /// The maximum age of entries that the tenant allows, in days; 0: unlimited. No member changes it.
     #[codec(default)]
     pub tenant_retention_days: u32,
+    /// The admins let users read before they join. [`Self::has_preview`] says whether that applies.
+    pub allow_preview: bool,
 }
 
 impl GroupRules {
+    /// Whether users can read before they join. A preview shows only what joining would show.
+    pub fn has_preview(&self) -> bool {
+        self.allow_preview
+            && self.join_rule == JoinRule::Public
+            && self.history_visibility == HistoryVisibility::FromStart
+    }
+
     /// The retention that applies: the conversation's own, or its tenant's if that is shorter.
     pub fn effective_retention(&self) -> Retention {
         let days = match (self.retention.days, self.tenant_retention_days) {
@@ -191,6 +200,7 @@ impl Default for GroupRules {
             list_members_permission: GroupPermission::default(),
             reply_permission: None,
             tenant_retention_days: 0,
+            allow_preview: false,
         }
     }
 }
@@ -252,9 +262,16 @@ pub struct SettingsChange {
     pub list_members_permission: Option<GroupPermission>,
     /// The members who may reply in threads. Needs cluster version 2.
     pub reply_permission: Option<GroupPermission>,
+    /// Whether users may read before they join. Needs cluster version 2.
+    pub allow_preview: Option<bool>,
 }
 
 impl SettingsChange {
+    /// Whether it has a field that cluster version 1 lacks.
+    pub(crate) fn needs_version_2(&self) -> bool {
+        self.reply_permission.is_some() || self.allow_preview.is_some()
+    }
+
     /// The change without the values that are already set. If nothing remains, it equals the
     /// default, and the caller appends no system message.
     #[must_use]
@@ -303,6 +320,7 @@ impl SettingsChange {
             reply_permission: self
                 .reply_permission
                 .filter(|new| Some(*new) != rules.reply_permission),
+            allow_preview: self.allow_preview.filter(|new| *new != rules.allow_preview),
         }
     }
 
@@ -368,6 +386,7 @@ impl SettingsChange {
             self.list_members_permission.as_ref(),
         );
         rules.reply_permission = self.reply_permission.or(rules.reply_permission);
+        set(&mut rules.allow_preview, self.allow_preview.as_ref());
     }
 }
 

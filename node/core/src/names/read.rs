@@ -110,7 +110,12 @@ pub fn search_users(
     // Only `Accounts` has other terms than the rest, so callers must not combine it with another
     // list. Without a list nothing is scanned, and the fallback has no effect.
     let list = lists.first().copied().unwrap_or(UserList::Accounts);
-    scan(view, search, tables, |term, id: UserId| {
+    // Users have no empty term, so a user's search without words reads all terms.
+    let prefix = match searcher {
+        Some(_) if search.query.is_empty() => Vec::new(),
+        _ => search.query.key_prefix(),
+    };
+    scan(view, search, &prefix, tables, |term, id: UserId| {
         let record = user(view, &id);
         let terms = list.terms(&id, &record);
         // The key matches only one word of the query. This checks the others, and accepts a user
@@ -129,7 +134,8 @@ pub fn search_public_groups(
 ) -> NameMatches<ConversationSummary> {
     let table = |slot: Slot| SlotKeys(slot).group_terms(tenant);
     let tables = search.slots.slots().map(table);
-    scan(view, search, tables, |term, id: ConversationId| {
+    let prefix = search.query.key_prefix();
+    scan(view, search, &prefix, tables, |term, id: ConversationId| {
         let keys = ConversationKeys::new(&id);
         let (info, head) = (keys.info().get(view)?, keys.head().get(view)?);
         let terms = public_group_terms(&info, &head);
@@ -150,17 +156,17 @@ pub fn listed_member(
     member.filter(|member| member.is_current())
 }
 
-/// Passes the keys that start with the query's longest word to `check`, until a limit is reached.
+/// Passes the keys that start with `prefix` to `check`, until a limit is reached.
 /// `tables` must be in the order of their keys.
 fn scan<I: ParsePart, T>(
     view: &impl ReadView,
     search: &NameSearch<'_>,
+    prefix: &[u8],
     tables: impl Iterator<Item = Table<(Term, I), ()>>,
     mut check: impl FnMut(&Term, I) -> Option<T>,
 ) -> NameMatches<T> {
     let (mut found, mut stopped_at, mut read) = (Vec::new(), None, 0);
-    let prefix = search.query.key_prefix();
-    let ranges = tables.filter_map(|table| table.with_prefix_after(&prefix, search.after));
+    let ranges = tables.filter_map(|table| table.with_prefix_after(prefix, search.after));
     let ranges: Vec<KeyRange<(Term, I), ()>> = ranges.collect();
     KeyRange::scan_all(&ranges, view, |entry| {
         let (term, id) = entry.id();

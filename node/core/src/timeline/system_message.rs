@@ -334,6 +334,7 @@ pub fn updated(actor: &UserId, change: &SettingsChange) -> Bytes {
         retention_days: change.retention_days.map(u64::from),
         retention_entries: change.retention_entries.map(u64::from),
         slow_mode_s: change.slow_mode_s.map(u64::from),
+        allow_preview: change.allow_preview,
     };
     let body = Updated {
         actor_id: actor.to_string(),

@@ -52,6 +52,7 @@ fn any_settings() -> impl Strategy<Value = SettingsChange> {
         prop::option::of(any_group_permission()),
         prop::option::of(any_group_permission()),
         prop::option::of(any_group_permission()),
+        any::<Option<bool>>(),
     );
     (words, rules, later, any::<[Option<u32>; 4]>()).prop_map(|(words, rules, later, numbers)| {
         let (name, avatar_url, announcement, attributes) = words;
@@ -62,7 +63,8 @@ fn any_settings() -> impl Strategy<Value = SettingsChange> {
             retention_entries,
             slow_mode_s,
         ] = numbers;
-        let (mention_all_permission, list_members_permission, reply_permission) = later;
+        let (mention_all_permission, list_members_permission, reply_permission, allow_preview) =
+            later;
         SettingsChange {
             name,
             avatar_url,
@@ -79,6 +81,7 @@ fn any_settings() -> impl Strategy<Value = SettingsChange> {
             mention_all_permission,
             list_members_permission,
             reply_permission,
+            allow_preview,
         }
     })
 }

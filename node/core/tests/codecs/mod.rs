@@ -54,10 +54,10 @@ proptest! {
     }
 
     #[test]
-    fn commands_with_a_thread_id_or_a_reply_permission_need_version_2(command in any_command()) {
+    fn commands_with_a_thread_id_or_a_new_setting_need_version_2(command in any_command()) {
         // Random texts practically never contain these.
         let text = format!("{command:?}");
-        let is_new = ["BeginThread(", "CountMentions(", "reply_permission: Some(", "thread:"].map(|new| text.contains(new));
+        let is_new = ["BeginThread(", "CountMentions(", "reply_permission: Some(", "allow_preview: Some(", "replaces_draft_at: Some(", "thread:"].map(|new| text.contains(new));
         let expected = match command {
             Command::NextVersion(_) => ClusterVersion::MAX.next(),
             _ if is_new.contains(&true) => ClusterVersion::V2,

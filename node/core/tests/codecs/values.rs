@@ -156,6 +156,7 @@ pub fn any_rules() -> impl Strategy<Value = GroupRules> {
             list_members_permission: list_members,
             reply_permission: (days % 2 == 0).then_some(mention_all),
             tenant_retention_days: entries % 3,
+            allow_preview: entries % 2 == 0,
         },
     )
 }

@@ -11,7 +11,8 @@ use carillon_core::command::{
 use carillon_core::contacts::consent::{Consent, InviteCode};
 use carillon_core::groups::joining::{JOIN_INTERVAL_MS, REJOIN_AFTER_MS};
 use carillon_core::groups::settings::{
-    GroupChange, GroupModeration, GroupPermission, GroupRules, JoinRule, Role, SettingsChange,
+    GroupChange, GroupModeration, GroupPermission, GroupRules, HistoryVisibility, JoinRule, Role,
+    SettingsChange,
 };
 use carillon_core::memory::MemoryView;
 use carillon_core::read;
@@ -45,6 +46,8 @@ enum Op {
     NewOwner(usize),
     /// Whether only admins add, list and mention all; whether the group is public; the slow mode.
     Rules([bool; 4], u32),
+    /// Whether the group allows a preview, and whether new members see the whole history.
+    Preview(bool, bool),
     EndGrants(usize),
     /// The credential with which the first user has invited the second one has ended.
     EndInvitation(usize, usize),
@@ -70,6 +73,7 @@ fn any_op() -> impl Strategy<Value = Op> {
         5 => (user(), role).prop_map(|(user, role)| Op::SetRole(user, role)),
         1 => user().prop_map(Op::NewOwner),
         3 => (flags, 0..3u32).prop_map(|(flags, minutes)| Op::Rules(flags, minutes * 60)),
+        3 => prop::array::uniform2(prop::bool::weighted(0.8)).prop_map(|[allow, whole]| Op::Preview(allow, whole)),
         1 => user().prop_map(Op::EndGrants),
         1 => (user(), user()).prop_map(|(inviter, user)| Op::EndInvitation(inviter, user)),
         10 => (user(), any::<bool>()).prop_map(|(user, mentions_all)| Op::Send(user, mentions_all)),
@@ -415,6 +419,41 @@ impl Model {
         }
     }
 
+    fn set_preview(&mut self, owner: usize, allow: bool, shows_whole_history: bool) {
+        let change = SettingsChange {
+            allow_preview: Some(allow),
+            history_visibility: Some(if shows_whole_history {
+                HistoryVisibility::FromStart
+            } else {
+                HistoryVisibility::FromJoin
+            }),
+            ..SettingsChange::default()
+        };
+        self.change(owner, GroupChange::Settings(change));
+        assert!(self.is_muted(owner) || self.rules().allow_preview == allow);
+    }
+
+    /// A user outside of the group reads it exactly if it has a preview, and has not removed them.
+    fn check_previews(&self) {
+        let rules = self.rules();
+        let has_preview = rules.allow_preview
+            && rules.join_rule == JoinRule::Public
+            && rules.history_visibility == HistoryVisibility::FromStart
+            && self.owner().is_some();
+        for user in (0..USERS).filter(|user| self.role(*user).is_none()) {
+            let (known, group, id) = (&self.users[user], group(), id(user));
+            let rejoins_at = known.joined.map_or(0, |at| at + JOIN_INTERVAL_MS);
+            let waits = self.now_ms < rejoins_at.max(known.banned_until).max(known.muted_until);
+            let reader = read::Reader::new(&self.view, &group, &id, self.time(0));
+            let may_read = reader.with_preview(true).may_read(Seq(1));
+            assert_eq!(
+                may_read,
+                has_preview && !(known.was_removed && waits),
+                "{id}"
+            );
+        }
+    }
+
     fn run(&mut self, op: Op, owner: usize) {
         match op {
             Op::Add(actor, user) => self.add(actor, user, false),
@@ -448,6 +487,7 @@ impl Model {
                 assert!(self.is_admin(owner));
             }
             Op::Rules(flags, slow_mode_s) => self.set_rules(owner, flags, slow_mode_s),
+            Op::Preview(allow, whole) => self.set_preview(owner, allow, whole),
             Op::EndGrants(user) => {
                 self.apply(EndGrants {
                     conversation: group(),
@@ -475,6 +515,7 @@ impl Model {
         }
         let items = vec![(group(), self.end())];
         self.apply(AdvanceOutbox { items });
+        self.check_previews();
     }
 
     /// Ends each grant whose grantor could not make it now, and compares the others.

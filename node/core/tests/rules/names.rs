@@ -121,6 +121,13 @@ fn search_reads_no_entry_of_another_tenant() {
     assert_eq!(find(&mut chat, "jo", &lists, 5), (vec![user("t1.jo")], 3));
     rename(&mut chat, "t1.jo", "Max");
     assert_eq!(find(&mut chat, "jo", &lists, 5), (Vec::new(), 0));
+
+    // A search without words lists each user once, however many words their name has.
+    rename(&mut chat, "t1.eve", "Eve Mary Zhang");
+    for limit in [1, 5] {
+        let (all, _) = find(&mut chat, "", &lists, limit);
+        assert_eq!(all, [user("t1.eve"), user("t1.jo")]);
+    }
 }
 
 #[test]

@@ -41,6 +41,7 @@ pub const RULES: GroupRules = GroupRules {
     list_members_permission: GroupPermission::Everyone,
     reply_permission: None,
     tenant_retention_days: 0,
+    allow_preview: false,
 };
 
 pub const NOTIFICATIONS: NotificationSetting = NotificationSetting {
@@ -92,6 +93,7 @@ fn add_group_settings(forms: &mut Forms) {
         list_members_permission: GroupPermission::Everyone,
         reply_permission: None,
         tenant_retention_days: 0,
+        allow_preview: false,
     };
     forms.add(&rules);
     forms.add(&GroupRules {
@@ -115,6 +117,7 @@ fn add_group_settings(forms: &mut Forms) {
         mention_all_permission: Some(GroupPermission::Admins),
         list_members_permission: Some(GroupPermission::Everyone),
         reply_permission: None,
+        allow_preview: None,
     };
     forms.add_variants(&[
         GroupChange::Settings(settings.clone()),

@@ -37,6 +37,14 @@ pub fn add(forms: &mut Forms) {
         reply_permission,
         ..SettingsChange::default()
     });
+    forms.add(&GroupRules {
+        allow_preview: true,
+        ..RULES
+    });
+    forms.add(&SettingsChange {
+        allow_preview: Some(true),
+        ..SettingsChange::default()
+    });
     forms.add(&FollowersChange::Rules {
         join_rule: None,
         large_group_threshold: None,

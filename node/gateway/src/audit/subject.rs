@@ -351,6 +351,7 @@ mod tests {
     fn read_as_a_user_names_the_user_and_the_conversation() {
         let request = v1::GetConversationRequest {
             conversation_id: "@al".into(),
+            preview: false,
         };
         let user = UserId::copied("bo").expect("an id");
         let method = method("v1.Chat/GetConversation");

@@ -101,7 +101,8 @@ impl Call {
         let mut answer = v1::CheckTokenResponse::default();
         match self.gateway.admission.security.explain_token(token) {
             None => {
-                let message = "the cluster is in development mode, and ignores all tokens";
+                let message = "the cluster is in development mode, and ignores all tokens; set \
+                               auth.jwks to check them";
                 answer.checks.push(check("development", true, message));
             }
             Some((token, steps)) => {

@@ -32,8 +32,7 @@ impl Streams {
     /// Closes streams whose credentials have become invalid, until the node stops. Either the token
     /// expired, or its signing key or the API key was revoked.
     pub async fn disconnect_revoked(&self) {
-        // Only development mode has no certificates, and it checks no credentials.
-        if self.admission.security.tls().is_none() {
+        if !self.admission.security.checks_credentials() {
             return;
         }
         let mut changes = self.admission.security.watch_changes();

@@ -14,8 +14,8 @@ mod rules;
 use bytes::{Buf, Bytes};
 use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::CONTENT_BYTES_MAX;
-use carillon_core::UserId;
-use carillon_proto::v1;
+use carillon_core::{ConversationId, UserId};
+use carillon_proto::v1::{self, attachment, text_style};
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
@@ -78,6 +78,21 @@ struct MarkdownField {
 /// Whether a checked content sets `markdown` outside of its forwarded copies.
 pub(crate) fn is_markdown(encoded: &[u8]) -> bool {
     !is_plain(encoded) && MarkdownField::decode(encoded).is_ok_and(|content| content.markdown)
+}
+
+/// Whether a checked content, or one of its forwarded copies, has a link to a group.
+pub(crate) fn has_group_link(content: &v1::Content) -> bool {
+    let is_link = |one: &v1::TextStyle| matches!(one.style, Some(text_style::Style::GroupId(_)));
+    let forwards_link = |one: &v1::Attachment| match &one.kind {
+        Some(attachment::Kind::Forwarded(forwarded)) => {
+            let copies = forwarded.messages.iter();
+            copies
+                .filter_map(|copy| copy.content.as_ref())
+                .any(has_group_link)
+        }
+        _ => false,
+    };
+    content.styles.iter().any(is_link) || content.attachments.iter().any(forwards_link)
 }
 
 /// Checks a part (a protobuf message inside of the content) and all parts in it. `depth` is the
@@ -170,6 +185,7 @@ fn check_value(
         Kind::Text { bytes_max } if value.len() > bytes_max => Err(wrong("is too long")),
         Kind::Text { .. } if std::str::from_utf8(value).is_err() => Err(wrong("is not UTF-8")),
         Kind::User if !is_user(value) => Err(wrong("is not a valid user id")),
+        Kind::Group if !is_group(value) => Err(wrong("is not a valid group id")),
         Kind::Bytes { bytes_max } if value.len() > bytes_max => Err(wrong("is too long")),
         // The size of a SHA-256 hash.
         Kind::Hash if value.len() != 32 => Err(wrong("is not 32 bytes long")),
@@ -182,6 +198,10 @@ fn check_value(
 
 fn is_user(id: &[u8]) -> bool {
     std::str::from_utf8(id).is_ok_and(|id| UserId::copied(id).is_ok())
+}
+
+fn is_group(id: &[u8]) -> bool {
+    std::str::from_utf8(id).is_ok_and(|id| ConversationId::copied(id).is_ok_and(|id| id.is_group()))
 }
 
 fn malformed(_: impl std::error::Error) -> Failure {

@@ -75,6 +75,7 @@ use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
 use carillon_config::ReviewKind;
 use carillon_core::files::{CONTENT_FILES_MAX, named_files};
+use carillon_core::version::ClusterVersion;
 use carillon_core::{CommandError, ConversationId, UserId};
 use carillon_media::{Files, Media};
 use carillon_proto::errors::Reason;
@@ -137,6 +138,14 @@ pub struct Intake {
 }
 
 impl Intake {
+    /// Rejects a link to a group during an upgrade. An older node would drop it from each page.
+    fn check_group_links(&self, encoded: &bytes::Bytes) -> Result<(), Failure> {
+        match self.shards.router.require(ClusterVersion::V2) {
+            Err(why) if content::has_group_link(&content::unless_plain(encoded)) => Err(why.into()),
+            _ => Ok(()),
+        }
+    }
+
     /// Takes the steps that need no I/O. Does not copy the content.
     ///
     /// # Errors
@@ -146,6 +155,7 @@ impl Intake {
         mut draft: Draft<'a, P>,
     ) -> Result<Checked<'a, P>, Failure> {
         content::check(&draft.content)?;
+        self.check_group_links(&draft.content)?;
         media::clean_names(&mut draft.content);
         let has_repost = self.check_repost(&draft.conversation, &mut draft.content)?;
         if content::is_markdown(&draft.content) {
@@ -266,6 +276,7 @@ impl Intake {
                 Passed::Changed(changed) => {
                     let mut replacement = bytes::Bytes::from(changed.encode_to_vec());
                     content::check(&replacement)?;
+                    self.check_group_links(&replacement)?;
                     self.check_repost(&draft.conversation, &mut replacement)?;
                     self.check_attributes(&replacement)?;
                     draft.content = replacement;

@@ -28,7 +28,7 @@ fn marks(style: &Style) -> Option<[Vec<String>; 2]> {
             // The marks of a quotation start their lines, so they divide no word.
             Emphasis::Unspecified | Emphasis::Underline | Emphasis::Quote => return None,
         },
-        Style::LinkUrl(_) | Style::UserId(_) => return None,
+        Style::LinkUrl(_) | Style::UserId(_) | Style::GroupId(_) => return None,
     };
     Some([vec![mark.to_owned()], vec![mark.to_owned()]])
 }

@@ -194,6 +194,7 @@ impl Call {
                 name: about.name,
                 avatar_url: about.avatar_url,
                 root: about.root,
+                join_rule: about.join_rule,
                 attributes: about.attributes.into_iter().collect(),
                 other_user: other.and_then(|user| profiles.get(user.as_str()).cloned()),
                 last_sender: last_message

@@ -15,6 +15,7 @@ use carillon_core::groups::settings::{
 };
 use carillon_core::records::ConversationKind;
 use carillon_core::tenants::Tenant;
+use carillon_core::version::ClusterVersion;
 use carillon_core::{ConversationId, ConversationName, RequestId, UserId};
 use carillon_proto::{twin, v1};
 use carillon_routing::query;
@@ -141,10 +142,14 @@ impl Call {
         self,
         request: v1::GetConversationRequest,
     ) -> Result<v1::GetConversationResponse, Failure> {
+        if request.preview {
+            self.gateway.router.require(ClusterVersion::V2)?;
+        }
         let query = query::Conversation {
             user: self.user.clone(),
             conversation: ConversationId::parse(request.conversation_id)?,
             with_invitations: true,
+            with_preview: request.preview,
         };
         let message_change_window_ms = Some(self.change_window_ms());
         let id = query.conversation.clone();

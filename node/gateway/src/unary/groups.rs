@@ -179,6 +179,7 @@ pub(super) fn settings(update: v1::ConversationUpdate) -> Result<SettingsChange,
         mention_all_permission: group_permission(update.mention_all_permission)?,
         list_members_permission: group_permission(update.list_members_permission)?,
         reply_permission: reply_permission(update.reply_permission)?,
+        allow_preview: update.allow_preview,
     })
 }
 

@@ -13,7 +13,7 @@
 
 use std::collections::HashMap;
 
-use carillon_api::error::Failure;
+use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::{PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX};
 use carillon_api::pages::page_entries;
 use carillon_clock::now;
@@ -46,9 +46,14 @@ impl Call {
         let by_default = self.gateway.limits.consent.searchable;
         let search = self.name_search(NameIndex::Profiles { by_default }, request.query)?;
         let after = PROFILES.parse(&request.page_token)?;
+        if request.all && !by_default {
+            let message = "this cluster lists no users, because they are not searchable by \
+                           default; search by name, or set clients.searchable";
+            return Err(Failure::new(Reason::NotAllowed, message));
+        }
         // A query of single letters matches a large part of all names, so it finds only an exact
-        // id.
-        let (profiles, next) = if NameQuery::new(&search.query).is_specific() {
+        // id, unless the caller may list all users anyway.
+        let (profiles, next) = if request.all || NameQuery::new(&search.query).is_specific() {
             self.find_users(&search, after, results_per_page(request.page_size))
                 .await?
         } else {

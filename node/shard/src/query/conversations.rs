@@ -13,14 +13,14 @@ use carillon_core::{CommandError, read};
 use carillon_proto::v1;
 use carillon_routing::query;
 
-use crate::query::{Answerable, QueryError, consent, messages, shown};
+use crate::query::{Answerable, QueryError, consent, messages, name_index, shown};
 
 impl Answerable for query::Conversation {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let id = &self.conversation;
         let mut inviter_id = String::new();
         let mut invite_code = None;
-        let reader = Reader::new(view, id, &self.user, now());
+        let reader = Reader::new(view, id, &self.user, now()).with_preview(self.with_preview);
         if id.is_thread() {
             // A thread needs no creation, and has no invitations.
             let summary = reader.timeline()?.summary();
@@ -40,6 +40,14 @@ impl Answerable for query::Conversation {
                 return Ok(invited);
             }
             inviter_id = invited.inviter_id;
+        }
+        if access.is_err() && self.with_preview && reader.is_public_group() {
+            let summary = read::conversation(view, id).ok_or(CommandError::ConversationNotFound)?;
+            // If the group has a preview, then not for this user.
+            return Ok(v1::Conversation {
+                allow_preview: false,
+                ..name_index::public_group(&summary)
+            });
         }
         access?;
 

@@ -36,7 +36,7 @@ impl Answerable for query::Messages {
             conversation,
             request,
         } = self;
-        let mut reader = Reader::new(view, conversation, user, now());
+        let mut reader = Reader::new(view, conversation, user, now()).with_preview(request.preview);
         let mut timeline = match reader.timeline() {
             // A direct conversation and the posts of a user need no creation, so they are only empty.
             Err(CommandError::ConversationNotFound)

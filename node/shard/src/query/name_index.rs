@@ -139,7 +139,7 @@ fn user_without_attributes(id: &UserId, mut record: UserRecord, now: TimestampMs
 }
 
 /// What users outside of a public group see of it.
-fn public_group(summary: &ConversationSummary) -> v1::Conversation {
+pub(super) fn public_group(summary: &ConversationSummary) -> v1::Conversation {
     let all = convert::conversation(summary);
     v1::Conversation {
         conversation_id: all.conversation_id,
@@ -148,6 +148,7 @@ fn public_group(summary: &ConversationSummary) -> v1::Conversation {
         avatar_url: all.avatar_url,
         member_count: all.member_count,
         join_rule: all.join_rule,
+        allow_preview: summary.rules.has_preview(),
         ..v1::Conversation::default()
     }
 }

@@ -193,6 +193,7 @@ fn only_members_may_read() {
             user: self::user(user),
             conversation: conversation_id(id),
             with_invitations: true,
+            with_preview: false,
         })
     };
     assert_eq!(error(one("dave", "g1")), CommandError::NotAMember);

@@ -370,6 +370,11 @@ fn updated(update: &v1::ConversationUpdate) -> String {
         Some(0) => parts.push("ended slow mode".to_owned()),
         Some(seconds) => parts.push(format!("set slow mode to {seconds} s")),
     }
+    match update.allow_preview {
+        None => {}
+        Some(true) => parts.push("allowed a preview before joining".to_owned()),
+        Some(false) => parts.push("ended the preview before joining".to_owned()),
+    }
     match update.history_visibility() {
         v1::HistoryVisibility::Unspecified => {}
         v1::HistoryVisibility::FromJoin => {

@@ -201,7 +201,8 @@ fn reported_messages(
         return Ok(Vec::new());
     };
     let received = reporter.and_then(|reporter| reporter.received.as_deref());
-    let reader = reporter.map(|reporter| Reader::new(view, conversation, &reporter.user, now));
+    let reader = reporter
+        .map(|reporter| Reader::new(view, conversation, &reporter.user, now).with_preview(true));
     // The first position that the reporter may read. A filter reads all. A former member has none,
     // and may report only the messages in `received`, which their own inbox proves.
     let visible_from = match reader.as_ref().map(Reader::access_despite_blocks) {

@@ -9,7 +9,7 @@
 //! A *thread* has the replies to one message, its *root*, in another conversation, its *parent*. A
 //! *visitor* reads without being a member, and has `joined_seq` 0. A *withheld* message is visible
 //! only to its sender, because of a shadow block. An entry is *countable* if it is a user's
-//! message.
+//! message. A *preview* shows a public group to a user who has not joined it.
 
 use carillon_codec::{Decode, Encode};
 
@@ -40,6 +40,8 @@ pub struct Reader<'a, V> {
     conversation: &'a ConversationId,
     user: &'a UserId,
     now: TimestampMs,
+    /// Whether a preview counts as access.
+    accepts_preview: bool,
     /// Read at its first use.
     hidden: Option<HiddenMessages<'a, V>>,
 }
@@ -115,13 +117,24 @@ impl<'a, V: ReadView> Reader<'a, V> {
             conversation,
             user,
             now,
+            accepts_preview: false,
             hidden: None,
+        }
+    }
+
+    /// Chooses whether a preview counts as access. By default it does not, so a user who only
+    /// previews a group can do nothing there unless the call asks for this.
+    #[must_use]
+    pub fn with_preview(self, accepts_preview: bool) -> Self {
+        Self {
+            accepts_preview,
+            ..self
         }
     }
 
     /// The same user's reader of another conversation.
     pub fn beside<'b>(&'b self, conversation: &'b ConversationId) -> Reader<'b, V> {
-        Reader::new(self.view, conversation, self.user, self.now)
+        Reader::new(self.view, conversation, self.user, self.now).with_preview(self.accepts_preview)
     }
 
     /// The state that it reads.
@@ -181,9 +194,32 @@ impl<'a, V: ReadView> Reader<'a, V> {
             in_team.map_err(|_| CommandError::NotAMember)?;
             // With `joined_seq` 1, the agent sees the whole history and is no visitor.
             member.get_or_insert_with(|| MemberRecord::joined(Role::Member, Seq(1)));
+        } else if member.is_none() && self.accepts_preview && self.may_preview(&head) {
+            member = Some(MemberRecord::joined(Role::Member, Seq(0)));
         }
         let member = member.ok_or(CommandError::NotAMember)?;
         Ok(Access { head, member })
+    }
+
+    /// Whether the group has a preview, and its admins do not keep the user out.
+    fn may_preview(&self, head: &ConversationHead) -> bool {
+        if !head.rules.has_preview() || !self.is_public_group() {
+            return false;
+        }
+        let keys = ConversationKeys::new(self.conversation);
+        let request = keys.join_requests().get(self.view, self.user);
+        let rejected_until = request.and_then(|request| request.rejected_until);
+        // A user who has left by choice may have to wait before joining again, but is not banned.
+        let departure = keys.departures().get(self.view, self.user);
+        rejected_until.is_none_or(|until| until <= self.now)
+            || departure.is_some_and(|departure| departure.has_left && !departure.was_removed)
+    }
+
+    /// Whether the search of public groups lists the conversation.
+    pub fn is_public_group(&self) -> bool {
+        let keys = ConversationKeys::new(self.conversation);
+        let group = keys.info().get(self.view).zip(keys.head().get(self.view));
+        group.is_some_and(|(info, head)| !public_group_terms(&info, &head).is_empty())
     }
 
     /// [`Self::access`] for a change of a thread. It tells a reader of the parent if that has no
@@ -378,10 +414,7 @@ impl<'a, V: ReadView> Reader<'a, V> {
 
     /// Whether an invitation or the search of public groups shows the user the group's avatar.
     fn sees_from_outside(&self) -> bool {
-        let keys = ConversationKeys::new(self.conversation);
-        let group = keys.info().get(self.view).zip(keys.head().get(self.view));
-        offer(self.view, self.conversation, self.user).is_some()
-            || group.is_some_and(|(info, head)| !public_group_terms(&info, &head).is_empty())
+        offer(self.view, self.conversation, self.user).is_some() || self.is_public_group()
     }
 
     /// Reads what a read mark must know of the conversation.

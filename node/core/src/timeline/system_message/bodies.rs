@@ -152,6 +152,8 @@ pub struct GroupLimits {
     pub retention_entries: Option<u64>,
     #[prost(uint64, optional)]
     pub slow_mode_s: Option<u64>,
+    #[prost(bool, optional, tag = 16)]
+    pub allow_preview: Option<bool>,
 }
 
 #[derive(Message)]

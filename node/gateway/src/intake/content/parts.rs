@@ -74,6 +74,8 @@ pub enum Kind {
     },
     /// The id of a user.
     User,
+    /// The id of a group or a channel.
+    Group,
     Bytes {
         bytes_max: usize,
     },
@@ -98,6 +100,7 @@ impl Kind {
             Kind::Degrees { .. } => WireType::SixtyFourBit,
             Kind::Text { .. }
             | Kind::User
+            | Kind::Group
             | Kind::Bytes { .. }
             | Kind::Hash
             | Kind::Part(_)
@@ -190,6 +193,7 @@ static STYLE: Part = part(
                 bytes_max: CUSTOM_TYPE_BYTES_MAX,
             },
         ),
+        field(7, "group id", OneOf, Kind::Group),
     ],
 );
 

@@ -143,6 +143,7 @@ fn all_kinds() -> Vec<v1::Content> {
         styled(1, 2, BOLD),
         styled(0, 4, Some(Style::LinkUrl("https://a.example".into()))),
         styled(3, 1, Some(Style::UserId("bob".into()))),
+        styled(3, 1, Some(Style::GroupId("general".into()))),
         styled(0, 1, Some(Style::CodeLanguage(String::new()))),
         v1::Content {
             reply_to_seq: (1 << 53) - 1,

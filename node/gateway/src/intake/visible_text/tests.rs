@@ -14,6 +14,7 @@ const REFERENCES: &[&str] = &[
     "conversation_id",
     "conversation_ids",
     "device_id",
+    "group_id",
     "history_generation",
     "invite_code",
     "known_digests",

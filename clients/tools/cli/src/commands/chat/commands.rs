@@ -95,6 +95,7 @@ impl Commands {
         let conversation_id = self.timeline()?.id().to_owned();
         let request = v1::GetConversationRequest {
             conversation_id: conversation_id.clone(),
+            preview: false,
         };
         let response = self.chat.call(request).await?;
         let group = response.conversation.unwrap_or_default();

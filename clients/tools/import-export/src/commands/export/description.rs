@@ -32,6 +32,7 @@ pub(super) fn described(
         slow_mode_s: Some(conversation.slow_mode_s).filter(|seconds| *seconds > 0),
         mention_all_permission: conversation.mention_all_permission,
         list_members_permission: conversation.list_members_permission,
+        allow_preview: conversation.allow_preview.then_some(true),
         // Unless it is set, it follows `send_permission`, also after the import.
         reply_permission: if conversation.reply_permission == conversation.send_permission {
             v1::GroupPermission::Unspecified.into()
