@@ -35,7 +35,7 @@ function Stage() {
 }
 
 createRoot(document.querySelector("main")!).render(
-  <ChatProvider user={user} endpoints={[import.meta.env.VITE_CARILLON_URL]}>
+  <ChatProvider user={user} layout="flat" endpoints={[import.meta.env.VITE_CARILLON_URL]}>
     <Stage />
     <ConversationView id={ROOM} />
   </ChatProvider>,
