@@ -1,11 +1,17 @@
 // The layout of the demo chat: the conversation list, and beside it what the address names.
 import { threadRoot, type Chat } from "@carillon/client";
 import { useConversations, useStatus } from "@carillon/client/react";
-import { ChatProvider, deferred, JoinDialog, useChat } from "@carillon/client/react/components";
+import {
+  ChatProvider,
+  deferred,
+  JoinDialog,
+  openRoute,
+  useChat,
+  useRoute,
+} from "@carillon/client/react/components";
 import { useEffect, useRef } from "react";
 import { ErrorBoundary } from "./errors.tsx";
 import { useTexts } from "./language.ts";
-import { navigate, open, useRoute } from "./route.ts";
 import { Sidebar } from "./sidebar.tsx";
 import { SignIn } from "./sign-in.tsx";
 
@@ -19,13 +25,13 @@ const Conversation = deferred(async () => (await import("./conversation.tsx")).C
 export function App({ chat }: { chat: Chat }) {
   const texts = useTexts();
   // The address names the open conversation, a message in it to show, or an invitation to a group.
-  const { id, seq, invitation } = useRoute();
+  const { id, seq, invitation, open } = useRoute();
   const { state, error } = useStatus(chat);
   // A sign-out in any tab closes the chat in all of them.
   if (state === "closed") return <SignIn user={chat.user} error={error} />;
 
   return (
-    <ChatProvider chat={chat} texts={texts} mediaHosts={[location.host]}>
+    <ChatProvider chat={chat} texts={texts} mediaHosts={[location.host]} onNavigate={open}>
       <main className="carillon app" data-open={id !== undefined}>
         <Sidebar selectedId={id} />
         <section aria-label={texts.conversation}>
@@ -39,7 +45,11 @@ export function App({ chat }: { chat: Chat }) {
         </section>
         {invitation && (
           <ErrorBoundary key={invitation.id + invitation.inviteCode}>
-            <JoinDialog {...invitation} onSelect={open} onClose={() => navigate({}, { replace: true })} />
+            <JoinDialog
+              {...invitation}
+              onSelect={open}
+              onClose={() => open(undefined, undefined, { replace: true })}
+            />
           </ErrorBoundary>
         )}
         <ListEffects />
@@ -61,7 +71,7 @@ function ListEffects() {
     // Only the first list counts, so a user who closes the conversation later stays at the list.
     if (!rows[0] || started.current) return;
     started.current = true;
-    if (!location.hash && matchMedia(WIDE).matches) navigate({ id: rows[0].id }, { replace: true });
+    if (!location.hash && matchMedia(WIDE).matches) openRoute(rows[0].id, undefined, { replace: true });
   }, [rows]);
   return null;
 }

@@ -10,6 +10,7 @@ import {
   Avatar,
   DetailsDialog,
   IconButton,
+  openRoute,
   otherUser,
   PinsDialog,
   describeSize,
@@ -20,7 +21,6 @@ import {
 import { useState } from "react";
 import { ICONS } from "./icons.ts";
 import { useTexts } from "./language.ts";
-import { navigate, open } from "./route.ts";
 import { describeStatus } from "./status.ts";
 
 /** The bar above the open conversation, with its name and the buttons for its dialogs. */
@@ -69,7 +69,7 @@ export function Header({
         path={ICONS.back}
         directed
         label={texts.back}
-        onClick={() => navigate({})}
+        onClick={() => openRoute()}
       />
       <Avatar
         name={title}
@@ -94,8 +94,8 @@ export function Header({
         <DetailsDialog
           id={id}
           // With a `seq` the user has chosen a message here, otherwise another conversation.
-          onSelect={(id, seq) => (seq ? scrollTo(seq) : open(id))}
-          onLeft={() => navigate({})}
+          onSelect={(id, seq) => (seq ? scrollTo(seq) : openRoute(id))}
+          onLeft={() => openRoute()}
           onClose={close}
         />
       )}

@@ -2,6 +2,7 @@
 // app starts at ?last.
 import { direct, openChat } from "@carillon/client";
 import "@carillon/client/react/styles.css";
+import { openRoute } from "@carillon/client/react/components";
 import { StrictMode } from "react";
 import { createRoot } from "react-dom/client";
 import { App } from "./app.tsx";
@@ -9,7 +10,6 @@ import { endpoints } from "./endpoints.ts";
 import { ErrorToast, reportError } from "./errors.tsx";
 import { applyLanguage } from "./language.ts";
 import { PushContext, startPush } from "./push.tsx";
-import { navigate } from "./route.ts";
 import { applyTheme } from "./settings.tsx";
 import { LAST_USER_KEY, SignIn } from "./sign-in.tsx";
 import { readSetting, writeSetting } from "./storage.ts";
@@ -27,7 +27,7 @@ async function start(user: string) {
   const chat = await openChat({ ...connection, user, token, app: "web-chat", onError: reportError });
   writeSetting(LAST_USER_KEY, user);
   const other = parameters.get("with");
-  if (other && !location.hash) navigate({ id: direct(user, other) }, { replace: true });
+  if (other && !location.hash) openRoute(direct(user, other), undefined, { replace: true });
   return (
     <PushContext value={startPush(chat, tokenUrl)}>
       <App chat={chat} />

@@ -2,11 +2,10 @@
 import type { Chat } from "@carillon/client";
 import { webPush, type WebPush } from "@carillon/client/push";
 import { usePush } from "@carillon/client/react";
-import { PushBanner } from "@carillon/client/react/components";
+import { openRoute, PushBanner } from "@carillon/client/react/components";
 import { createContext, use, useState } from "react";
 import { ErrorLine } from "./errors.tsx";
 import { useTexts } from "./language.ts";
-import { navigate } from "./route.ts";
 import { readSetting, writeSetting } from "./storage.ts";
 
 const DISMISSED_KEY = "carillon-push-dismissed";
@@ -21,7 +20,7 @@ export function startPush(chat: Chat, tokenUrl?: string): WebPush {
   // The worker opens the chat to renew the push target.
   const script = `service-worker.js?${new URLSearchParams({ user: chat.user, tokenUrl: tokenUrl ?? "" })}`;
   return webPush(chat, navigator.serviceWorker?.register(script, { scope }), {
-    onClick: ({ conversation_id: id, seq }) => id && navigate({ id, seq }),
+    onClick: ({ conversation_id: id, seq }) => id && openRoute(id, seq),
   });
 }
 

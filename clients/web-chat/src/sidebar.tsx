@@ -13,12 +13,12 @@ import {
   ScheduledDialog,
   SearchResults,
   useChat,
+  useRoute,
 } from "@carillon/client/react/components";
 import { useState } from "react";
 import { ICONS } from "./icons.ts";
 import { useTexts } from "./language.ts";
 import { PushOffer } from "./push.tsx";
-import { open } from "./route.ts";
 import { Settings } from "./settings.tsx";
 import { describeStatus } from "./status.ts";
 
@@ -29,6 +29,7 @@ const QUERY_LENGTH_MAX = 500;
 export function Sidebar({ selectedId }: { selectedId: string | undefined }) {
   const chat = useChat();
   const texts = useTexts();
+  const { open } = useRoute();
   const status = useStatus(chat);
   const profile = useProfile(chat, chat.user);
   // The list of invitations loads the code of all dialogs, so it waits until there are some.

@@ -114,17 +114,6 @@ export async function deleteInviteCode(chat: Chat, id: string) {
   await chat.call("DeleteInviteCode", { conversation_id: id });
 }
 
-/** A link to a page that joins a group. The code is in the fragment, which no server sees. */
-export const inviteLink = (pageUrl: string, id: string, code: string) =>
-  `${pageUrl.replace(/#.*/s, "")}#${new URLSearchParams({ join: id, code })}`;
-
-/** The group and the code of an `inviteLink`, or of its fragment. Unset for other links. */
-export function parseInviteLink(url: string) {
-  const fields = new URLSearchParams(/#(.*)/s.exec(url)?.[1]);
-  const [id, inviteCode] = [fields.get("join"), fields.get("code")];
-  return id && inviteCode ? { id, inviteCode } : undefined;
-}
-
 /** Adds the users who have asked to join. */
 export async function approveJoinRequests(chat: Chat, id: string, userIds: Ids) {
   await addMembers(chat, id, userIds);

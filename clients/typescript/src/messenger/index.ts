@@ -3,6 +3,7 @@ export { signOut } from "../push/sign-out.ts";
 export * from "./changes.ts";
 export * from "./events.ts";
 export * from "./files.ts";
+export * from "./links.ts";
 export * from "./lists.ts";
 export { mediaUrl } from "./media-urls.ts";
 export * from "./permissions.ts";

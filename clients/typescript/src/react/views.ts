@@ -13,7 +13,7 @@ import type {
   TimelineSnapshot,
   View,
 } from "../api.ts";
-import type { Presence, Profile } from "../contract.ts";
+import type { Conversation, Presence, Profile } from "../contract.ts";
 import { OUTBOX_SCHEME } from "../core/model.ts";
 import { sendFiles, type FileSource, type FilesOptions } from "../messenger/files.ts";
 import { mediaUrl } from "../messenger/media-urls.ts";
@@ -25,6 +25,8 @@ export type LiveConversationList = Live<ConversationList, ConversationListSnapsh
 export type LiveTimeline = Live<Timeline, TimelineSnapshot> & {
   /** Like `sendFiles` of @carillon/client/messenger. It moves the window to the end, as `send` does. */
   sendFiles(files: ArrayLike<FileSource>, options?: FilesOptions): Promise<string>;
+  /** Set while `ConversationView` shows a public group that the user has not joined. It has no `row` then. */
+  readonly preview?: Conversation;
 };
 
 type Source<Snapshot> = Pick<View<Snapshot>, "subscribe" | "getSnapshot">;

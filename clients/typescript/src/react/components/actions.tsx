@@ -3,17 +3,25 @@
 // `commandsOf` turns the user's permissions into functions, so a toolbar shows a button exactly if its
 // function exists. An app's own toolbar gets the same commands. An item is unsent until it has a `seq`, its
 // position in the conversation. It is partial while a bot is still writing it.
-import { useMemo, useState, type ReactNode } from "react";
+import { useCallback, useMemo, useState, type ReactNode } from "react";
 import type { Chat, Timeline, TimelineItem } from "../../api.ts";
-import { hideMessages, pinMessage, unpinMessage, type Permissions } from "../../messenger/index.ts";
+import {
+  conversationLink,
+  hideMessages,
+  pinMessage,
+  unpinMessage,
+  type Permissions,
+} from "../../messenger/index.ts";
 import { usePermissions } from "../permissions.ts";
 import { useEnvironment } from "./context.tsx";
 import { EmojiButton } from "./emoji.tsx";
 import { IconButton, ICONS } from "./icons.tsx";
 import { useDistinctName } from "./names.ts";
 import { Dialog, MenuButton, type MenuItem } from "./overlays.tsx";
+import { sharedPageUrl } from "./route.ts";
 import { ForwardDialog, MessageInfoDialog, ProfileDialog, ReportDialog } from "./screens.tsx";
 import { Summary } from "./text.tsx";
+import { BriefToast } from "./toast.tsx";
 
 /** A command is unset if the user may not use it on this message. The timeline shows its errors. */
 export interface MessageCommands {
@@ -29,6 +37,8 @@ export interface MessageCommands {
   hasComments?: boolean;
   edit?(): void;
   copy?(): void;
+  /** Needs `onNavigate` of `ChatProvider`. */
+  copyLink?(): void;
   pin?(): void;
   unpin?(): void;
   /** These five open a dialog. `showInfo` tells who has reacted, and who has read. */
@@ -60,6 +70,8 @@ export interface CommandSource extends Changes {
   onReply: ((item: TimelineItem) => void) | undefined;
   onEdit: ((item: TimelineItem) => void) | undefined;
   onThread: ((item: TimelineItem) => void) | undefined;
+  /** Unset if the app follows no links. */
+  copyLink: ((seq: number) => void) | undefined;
   openDialog(dialog: MessageDialog | undefined): void;
   /** Shows the error if the change fails. */
   attempt(change: Promise<unknown>): void;
@@ -68,22 +80,61 @@ export interface CommandSource extends Changes {
 type Handlers = Pick<CommandSource, "jumpTo"> &
   Partial<Pick<CommandSource, "onReply" | "onEdit" | "onThread">>;
 
-/** Returns the source of a timeline's commands, their open dialog, and the error of the last one. */
+/** Returns the source of a timeline's commands, their open dialog or toast, and the error of the last one. */
 export function useCommands(timeline: Changes, { jumpTo, onReply, onEdit, onThread }: Handlers) {
   const { chat } = useEnvironment();
   const { id, react, unreact, delete: remove, retry, discard, stop } = timeline;
   const permissions = usePermissions(chat, id);
   const [error, setError] = useState<Error>();
   const [dialog, openDialog] = useState<MessageDialog>();
+  const { copyLink, toast } = useCopyLink(id, setError);
   const source = useMemo(
     (): CommandSource => ({
       ...{ chat, id, permissions, react, unreact, delete: remove, retry, discard, stop },
-      ...{ jumpTo, onReply, onEdit, onThread, openDialog },
+      ...{ jumpTo, onReply, onEdit, onThread, copyLink, openDialog },
       attempt: change => void change.then(() => setError(undefined), setError),
     }),
-    [chat, id, permissions, react, unreact, remove, retry, discard, stop, jumpTo, onReply, onEdit, onThread],
+    [
+      chat,
+      id,
+      permissions,
+      react,
+      unreact,
+      remove,
+      retry,
+      discard,
+      stop,
+      jumpTo,
+      onReply,
+      onEdit,
+      onThread,
+      copyLink,
+    ],
   );
-  return { source, error, setError, dialog: dialog && <MessageDialogView {...dialog} source={source} /> };
+  const overlays = (
+    <>
+      {dialog && <MessageDialogView {...dialog} source={source} />}
+      {toast}
+    </>
+  );
+  return { source, error, setError, dialog: overlays };
+}
+
+/** Returns the function that copies the link to a message, and the toast that confirms it. */
+function useCopyLink(id: string, onError: (error: Error) => void) {
+  const { texts, onNavigate } = useEnvironment();
+  const [copies, setCopies] = useState(0);
+  const copyLink = useCallback(
+    (seq: number) =>
+      navigator.clipboard
+        .writeText(conversationLink(sharedPageUrl(), id, seq))
+        .then(() => setCopies(count => count + 1), onError),
+    [id, onError],
+  );
+  return {
+    copyLink: onNavigate && globalThis.navigator?.clipboard && copyLink,
+    toast: copies > 0 && <BriefToast key={copies} text={texts.messageLinkCopied} />,
+  };
 }
 
 /** The commands that the user has for an item, which may be partial, unsent or sent. */
@@ -107,6 +158,7 @@ export function commandsOf(item: TimelineItem, source: CommandSource): MessageCo
   return {
     jumpTo,
     copy,
+    copyLink: when(source.copyLink, () => source.copyLink!(seq)),
     react: when(may.react, reaction => attempt(source.react(seq, reaction))),
     unreact: when(may.unreact, reaction => attempt(source.unreact(seq, reaction))),
     reply: when(may.reply && onReply, () => onReply!(item)),
@@ -149,6 +201,7 @@ export function DefaultMessageActions(
     ),
     ...entry(edit, texts.edit, ICONS.edit),
     ...entry(commands.copy, texts.copyText, ICONS.copy),
+    ...entry(commands.copyLink, texts.copyMessageLink, ICONS.link),
     ...entry(commands.forward, texts.forward, ICONS.forward),
     ...entry(commands.pin, texts.pinMessage, ICONS.pin),
     ...entry(commands.unpin, texts.unpinMessage, ICONS.pin),

@@ -1,11 +1,13 @@
 // The React context of all components: the chat, the texts, the formats, and the parts that an app has
 // replaced. A new value renders every message again, so each field keeps its identity while it is equal.
-import { createContext, useContext, useMemo, useState, useSyncExternalStore, type ReactNode } from "react";
+import { createContext, useContext, useEffect, useMemo, useRef, useState, useSyncExternalStore } from "react";
+import type { ReactNode } from "react";
 import type { Chat, TimelineItem } from "../../api.ts";
 import type { Attachment } from "../../contract.ts";
 import { useOpenChat, type OpenChatOptions } from "../open.ts";
 import { createFormats, type Formats } from "./formats.ts";
 import type { Parts } from "./parts.tsx";
+import { announceJump } from "./route.ts";
 import { ENGLISH, type Texts } from "./texts.ts";
 
 interface Presentation {
@@ -21,6 +23,8 @@ interface Presentation {
   mediaHosts?: readonly string[];
   /** Renders an attachment, such as a custom one. If it returns `undefined`, the default is shown. */
   renderAttachment?: (attachment: Attachment, item: TimelineItem) => ReactNode;
+  /** Opens a conversation, and with `seq` a message. With it, users can copy and follow links to them. */
+  onNavigate?: (id: string, seq?: number) => void;
   children: ReactNode;
 }
 
@@ -35,7 +39,7 @@ interface Opening extends OpenChatOptions {
 /** Either an open `chat`, or the options with which the provider opens and closes one. */
 export type ChatProviderProps = Presentation & ({ chat: Chat } | Opening);
 
-interface Environment extends Pick<Presentation, "layout" | "renderAttachment"> {
+interface Environment extends Pick<Presentation, "layout" | "renderAttachment" | "onNavigate"> {
   chat: Chat;
   texts: Texts;
   formats: Formats;
@@ -64,6 +68,7 @@ export function ChatProvider(props: ChatProviderProps) {
     parts: given,
     mediaHosts: hosts,
     renderAttachment,
+    onNavigate: navigate,
     children,
     ...rest
   } = props;
@@ -79,9 +84,10 @@ export function ChatProvider(props: ChatProviderProps) {
   const formats = useMemo(() => createFormats(locale ?? texts.locale), [locale, texts, today]);
   const parts = useUnchanged(given ?? {});
   const mediaHosts = useUnchanged(hosts ?? []);
+  const onNavigate = useNavigate(navigate);
   const value = useMemo(
-    () => chat && { chat, texts, formats, layout, parts, mediaHosts, renderAttachment },
-    [chat, texts, formats, layout, parts, mediaHosts, renderAttachment],
+    () => chat && { chat, texts, formats, layout, parts, mediaHosts, renderAttachment, onNavigate },
+    [chat, texts, formats, layout, parts, mediaHosts, renderAttachment, onNavigate],
   );
   if (value) return <Context value={value}>{children}</Context>;
   if (!opened.error) return loading;
@@ -95,6 +101,17 @@ export function ChatProvider(props: ChatProviderProps) {
       </button>
     </p>
   );
+}
+
+/** Returns a function that keeps its identity, and calls the app's newest `onNavigate`. */
+function useNavigate(onNavigate: Presentation["onNavigate"]) {
+  const latest = useRef(onNavigate);
+  useEffect(() => void (latest.current = onNavigate));
+  const [navigate] = useState(() => (id: string, seq?: number) => {
+    announceJump(id, seq);
+    latest.current?.(id, seq);
+  });
+  return onNavigate && navigate;
 }
 
 /** Returns the earlier object while its entries are the same, so that a literal in a prop costs nothing. */

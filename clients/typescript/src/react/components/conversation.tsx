@@ -10,6 +10,7 @@ import { useStatus, useTimeline, type LiveTimeline } from "../views.ts";
 import { AnnouncementBar } from "./announcement.tsx";
 import { Composer, type ComposerHandle, type ComposerTarget } from "./composer.tsx";
 import { useEnvironment } from "./context.tsx";
+import { useRepeatedJump } from "./route.ts";
 import { SupportRating } from "./screens.tsx";
 import { ThreadBar, ThreadFrame, ThreadRoot } from "./thread.tsx";
 import { TimelineView, type TimelineHandle } from "./timeline.tsx";
@@ -160,6 +161,7 @@ function OpenConversation(props: OpenConversationProps) {
     if (around && around !== shownAround.current) scrollTo(around);
     shownAround.current = around;
   }, [around, scrollTo]);
+  useRepeatedJump(id, around, scrollTo);
   const [dragging, setDragging] = useState(false);
   const onReply = useCallback((item: TimelineItem) => setTarget({ action: "reply", item }), [setTarget]);
   const onEdit = useCallback((item: TimelineItem) => setTarget({ action: "edit", item }), [setTarget]);

@@ -2,7 +2,7 @@
 // apps, which may have no `Suspense` and no error boundary.
 import { useEffect, useState, type ComponentType } from "react";
 import { useEnvironment } from "./context.tsx";
-import { IconButton, ICONS } from "./icons.tsx";
+import { Toast } from "./toast.tsx";
 
 /**
  * Returns a component whose code loads when it is first rendered. Unlike `React.lazy`, it needs no boundaries:
@@ -24,17 +24,6 @@ export function deferred<Props extends object>(load: () => Promise<ComponentType
     if (state !== "failed") return null;
     // If the component is a dialog, its owner must close it. Opening it again then retries the load.
     const { onClose = () => setState("dismissed") } = props as { onClose?: () => void };
-    return (
-      <div
-        className="carillon carillon-toast"
-        role="alert"
-        popover="manual"
-        ref={toast => toast?.showPopover()}
-        dir={texts.dir}
-      >
-        {texts.codeNotLoaded}
-        <IconButton path={ICONS.close} label={texts.close} onClick={() => onClose()} />
-      </div>
-    );
+    return <Toast text={texts.codeNotLoaded} danger onClose={onClose} />;
   };
 }

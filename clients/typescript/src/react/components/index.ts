@@ -15,6 +15,7 @@ export { safeLink, withoutMarks } from "./markup.ts";
 export { thumbnailOf } from "./pictures.tsx";
 export { MarkdownText, TextView } from "./text.tsx";
 export { PushBanner, type PushBannerProps } from "./push.tsx";
+export { openRoute, useRoute, type Route } from "./route.ts";
 export { useDistinctName } from "./names.ts";
 export { useUnnamedTitle } from "./group.ts";
 export { describeSize } from "./size.ts";

@@ -4,6 +4,7 @@
 // keeps a small text from producing a huge page, and nothing loads without a click.
 import { Lexer, Marked, type MarkedToken, type Token, type Tokens } from "marked";
 import { createElement, Fragment, memo, type ReactNode } from "react";
+import { Anchor } from "./anchors.tsx";
 import { CodeBlock } from "./code.tsx";
 import { cut, limitClusters, safeLink, unexpectedHost } from "./markup.ts";
 import { SelectableText } from "./selection.tsx";
@@ -116,11 +117,11 @@ function render(token: MarkedToken, withLinks: boolean, depth: number): ReactNod
       const label = token.text ? all(token.tokens, false) : cut(token.href, token.raw.length);
       if (!href) return label;
       const host = unexpectedHost(wordsOf(token), href);
-      return createElement(
-        "a",
-        { href, title: href, target: "_blank", rel: "noreferrer" },
-        label,
-        host && ` (${host})`,
+      return (
+        <Anchor href={href}>
+          {label}
+          {host && ` (${host})`}
+        </Anchor>
       );
     }
     case "br":

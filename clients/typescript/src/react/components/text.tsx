@@ -4,6 +4,7 @@
 // the limits here keep a hostile message from blocking the page.
 import { Fragment, useMemo, useState, type ReactNode } from "react";
 import type { Content, Emphasis } from "../../contract.ts";
+import { Anchor } from "./anchors.tsx";
 import { CodeBlock } from "./code.tsx";
 import { useEnvironment } from "./context.tsx";
 import { library, useLibrary } from "./hooks.ts";
@@ -193,10 +194,10 @@ function wrap(span: Span, children: ReactNode[]): ReactNode {
   if (!href) return children;
 
   return (
-    <a href={href} dir="auto" title={href} target="_blank" rel="noreferrer">
+    <Anchor href={href}>
       {children}
       {span.host && ` (${span.host})`}
-    </a>
+    </Anchor>
   );
 }
 

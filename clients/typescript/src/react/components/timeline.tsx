@@ -19,6 +19,7 @@ import { useMarkRead } from "./reading.ts";
 import { useScrolling } from "./scrolling.ts";
 import { useNameList } from "./system.ts";
 import { useSummary } from "./text.tsx";
+import { BriefToast } from "./toast.tsx";
 
 /** Messages of one sender form a run while they are at most this far apart. */
 const RUN_GAP_MS_MAX = 5 * 60 * 1000;
@@ -152,9 +153,19 @@ function OpenTimeline({ timeline, around, onReply, onEdit, onThread, ref }: Time
         groupId={permissions.listMembers && row?.summary.kind === "CONVERSATION_KIND_GROUP" ? id : undefined}
       />
       <Announcement timeline={timeline} />
+      {!isOffline && !timeline.error && isMissing(timeline, scrolling.highlightedSeq) && (
+        <BriefToast key={scrolling.highlightedSeq} text={texts.missingMessage} />
+      )}
       {dialog}
     </>
   );
+}
+
+/** Whether the window covers the place of a message, and has no item there. A deleted item speaks for itself. */
+function isMissing({ items, loading, hasOlder, hasNewer }: LiveTimeline, seq: number | undefined) {
+  if (!seq || loading || items.some(item => item.seq === seq)) return false;
+  const seqs = items.flatMap(item => item.seq ?? []);
+  return (!hasOlder || seqs[0]! < seq) && (!hasNewer || seqs.at(-1)! > seq);
 }
 
 interface PartProps {

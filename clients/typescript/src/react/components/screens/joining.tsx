@@ -17,6 +17,7 @@ import { Dialog } from "../ariakit.tsx";
 import { useEnvironment } from "../context.tsx";
 import { useDistinctName } from "../names.ts";
 import type { Failure } from "../texts/errors.ts";
+import { sharedPageUrl } from "../route.ts";
 import { Button, Command, Form, Outcome, Section, useAction } from "./forms.tsx";
 import { PATHS } from "./paths.ts";
 import type { ConversationProps, InviteLinkProps, JoinDialogProps, SelectProps } from "./props.ts";
@@ -143,7 +144,7 @@ export function JoinRequestList({ id }: ConversationProps) {
   );
 }
 
-export function InviteLink({ id, pageUrl = location.origin + location.pathname }: InviteLinkProps) {
+export function InviteLink({ id, pageUrl = sharedPageUrl() }: InviteLinkProps) {
   const { chat, texts } = useEnvironment();
   const allows = useAllows(chat);
   const { invite_code: code, kind } = useConversation(chat, id).value ?? {};
