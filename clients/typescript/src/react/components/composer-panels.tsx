@@ -101,7 +101,7 @@ export function FileList({ files, onChange, asFiles, onAsFiles }: FileListProps)
         ))}
       </ul>
       {files.some(file => /^(image|video)\//.test(file.type)) && (
-        <label className="carillon-as-files">
+        <label className="carillon-option carillon-as-files">
           <input type="checkbox" checked={asFiles} onChange={event => onAsFiles(event.target.checked)} />
           <span>{texts.sendAsFiles}</span>
         </label>

@@ -8,10 +8,12 @@
 import { useEffect, useId, useImperativeHandle, useLayoutEffect, useRef, useState } from "react";
 import type { KeyboardEvent, Ref, RefObject } from "react";
 import type { TimelineItem } from "../../api.ts";
+import type { Content } from "../../contract.ts";
 import { FILES_MAX, scheduleMessage, sendFiles, type Permissions } from "../../messenger/index.ts";
 import type { EditDraft } from "../../store/edit-drafts.ts";
 import { useAllows, usePermissions } from "../index.ts";
 import { useStatus, type LiveTimeline } from "../views.ts";
+import { AlsoSendCheckbox, useAlsoSend, withoutMentions } from "./also-send.tsx";
 import { DefaultComposerButtons } from "./composer-buttons.tsx";
 import { Denial, FileList, SuggestionList, TargetQuote } from "./composer-panels.tsx";
 import { useEnvironment } from "./context.tsx";
@@ -134,6 +136,7 @@ function Editor(props: EditorProps) {
           onClick={submit}
         />
       </div>
+      <AlsoSendCheckbox {...editor.message.alsoSend} />
       {dialog === "schedule" && <ScheduleDialog onSchedule={schedule} onClose={() => setDialog(undefined)} />}
       {dialog === "scheduled" && <ScheduledDialog id={id} onClose={() => setDialog(undefined)} />}
     </>
@@ -279,6 +282,7 @@ function useMessage({ timeline, target, onTargetEnd }: EditorProps) {
   // Whether the user has typed into the draft. A stored edit must not take over the field then.
   const [isWriting, setWriting] = useState(false);
   const { editing, revise, endEdit } = useEdit(id, target, isWriting);
+  const alsoSend = useAlsoSend(id, Boolean(editing));
 
   const text = editing?.text ?? draft;
   /** The message that the user edits or replies to. */
@@ -295,7 +299,7 @@ function useMessage({ timeline, target, onTargetEnd }: EditorProps) {
   return {
     ...{ text, targetSeq, cancelTarget, error, setError },
     ...{ draft, replyTo, setDraft, setWriting },
-    ...{ files, setFiles, asFiles, setAsFiles },
+    ...{ files, setFiles, asFiles, setAsFiles, alsoSend },
     ...{ editing, revise, endEdit },
   };
 }
@@ -334,7 +338,7 @@ function useMentions(timeline: LiveTimeline, text: string, permissions: Permissi
 }
 
 /** What the user can do with the message now. `obstacle` is the text that says why it cannot be sent. */
-function useLimits(timeline: LiveTimeline, { text, files, editing, setError }: Message) {
+function useLimits(timeline: LiveTimeline, { text, files, editing, alsoSend, setError }: Message) {
   const { chat, texts, formats } = useEnvironment();
   const allows = useAllows(chat);
   const canAttach = useStatus(chat).features.includes("media") && allows("CreateUpload") && !editing;
@@ -346,8 +350,8 @@ function useLimits(timeline: LiveTimeline, { text, files, editing, setError }: M
     (!editing && slowSeconds > 0 && texts.slowMode(formats.countdown(slowSeconds)));
   const hasAttachments = editing ? editing.content.attachments?.length : files.length;
   const canSend = Boolean(text.trim() || hasAttachments) && !obstacle;
-  // `schedule` passes only the text and the reply, so it would lose files.
-  const canSchedule = canSend && !editing && !files.length && allows("ScheduleMessage");
+  // `schedule` passes only the text and the reply, so it would lose files and the copy for a thread's parent.
+  const canSchedule = canSend && !editing && !files.length && !alsoSend.root && allows("ScheduleMessage");
   return { canAttach, canSend, canSchedule, obstacle, slowSeconds };
 }
 
@@ -462,7 +466,7 @@ interface SendingInputs {
 function useSending({ timeline, permissions, onSent, onTargetEnd }: EditorProps, inputs: SendingInputs) {
   const { field, message, mentions, canSend, change, setLastSentId } = inputs;
   const { text, replyTo, setDraft, cancelTarget, editing, endEdit, setError } = message;
-  const { files, setFiles, asFiles, setAsFiles } = message;
+  const { files, setFiles, asFiles, setAsFiles, alsoSend } = message;
   const { picked } = mentions;
   const { chat } = useEnvironment();
   const { id } = timeline;
@@ -477,6 +481,7 @@ function useSending({ timeline, permissions, onSent, onTargetEnd }: EditorProps,
     change("", 0);
     setFiles(undefined);
     setAsFiles(false);
+    alsoSend.setChecked(false);
     cancelTarget();
   }
 
@@ -489,22 +494,31 @@ function useSending({ timeline, permissions, onSent, onTargetEnd }: EditorProps,
 
   /** The field empties at once, and gets back what the outbox does not accept. */
   async function send(previous: Promise<void>) {
+    const { root } = alsoSend;
+    let content: Content;
     clear();
     try {
       // `text`, `files` and `replyTo` are still those of this render, from before `clear`. `previous` never
       // rejects, because `submit` catches its error.
-      const [content] = await Promise.all([prepareText(), previous]);
-      if (files.length) await sendFiles(chat, id, files, { content, replyTo, asFiles });
-      else setLastSentId(await timeline.send(content, { replyTo }));
+      [content] = await Promise.all([prepareText(), previous]);
+      const sent = root ? withoutMentions(content) : content;
+      if (files.length) await sendFiles(chat, id, files, { content: sent, replyTo, asFiles });
+      else setLastSentId(await timeline.send(sent, { replyTo }));
     } catch (error) {
       // The user may have typed on, or left the conversation. Without a field, the text goes to the stored
       // draft.
       if (field.current) setDraft({ text: text + field.current.value, replyTo });
       else await timeline.setDraft(text, { replyTo });
       if (files.length) setFiles(files);
+      alsoSend.setChecked(Boolean(root));
       throw error;
     }
     onSent?.();
+    // The reply is in the outbox now, so a failure of its copy must not put the text back into the field.
+    if (!root) return;
+    if (files.length)
+      await sendFiles(chat, root.conversation, files, { content, replyTo: root.seq, asFiles });
+    else await chat.timeline(root.conversation).send(content, { replyTo: root.seq });
   }
 
   function submit() {

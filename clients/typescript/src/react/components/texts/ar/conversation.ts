@@ -75,6 +75,8 @@ export const conversation: typeof english = {
   followThread: "متابعة",
   unfollowThread: "إلغاء المتابعة",
   closeThread: "إغلاق السلسلة",
+  alsoSend: "الإرسال إلى المحادثة أيضًا",
+  alsoSendTo: name => `الإرسال أيضًا إلى «${name}»`,
   comment: "تعليق",
   comments: "التعليقات",
   commentCount: n =>

@@ -56,6 +56,8 @@ export const conversation = {
   followThread: "Follow",
   unfollowThread: "Unfollow",
   closeThread: "Close the thread",
+  alsoSend: "Also send to the conversation",
+  alsoSendTo: (name: string) => `Also send to “${name}”`,
   comment: "Comment",
   comments: "Comments",
   commentCount: (n: number) => count(n, { one: "# comment", other: "# comments" }),

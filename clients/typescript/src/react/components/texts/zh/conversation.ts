@@ -52,6 +52,8 @@ export const conversation: typeof english = {
   followThread: "关注",
   unfollowThread: "取消关注",
   closeThread: "关闭话题",
+  alsoSend: "同时发送到会话",
+  alsoSendTo: name => `同时发送到“${name}”`,
   comment: "评论",
   comments: "评论",
   commentCount: n => `${n} 条评论`,
