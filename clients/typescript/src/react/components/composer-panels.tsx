@@ -9,8 +9,8 @@ import { useTimeline, type LiveTimeline } from "../views.ts";
 import { Avatar } from "./avatar.tsx";
 import { useEnvironment } from "./context.tsx";
 import { Icon, IconButton, ICONS } from "./icons.tsx";
-import { EVERYONE, type Suggestion } from "./input.ts";
-import { useDistinctName, useDistinctNames } from "./names.ts";
+import { EVERYONE, useSuggestionNames, type Suggestion } from "./input.ts";
+import { useDistinctName } from "./names.ts";
 import { InvitationBar } from "./screens.tsx";
 import { Summary } from "./text.tsx";
 
@@ -123,41 +123,50 @@ function Preview({ file }: { file: File }) {
 interface SuggestionListProps {
   /** The DOM id of the list. The field names the active option as `${id}-${index}`. */
   id: string;
-  users: Suggestion[];
-  /** One of the objects in `users`: it is compared by identity. */
+  options: Suggestion[];
+  /** One of the objects in `options`: it is compared by identity. */
   active: Suggestion;
-  onPick(user: Suggestion): void;
+  onPick(option: Suggestion): void;
 }
 
 /**
- * The users to mention. The focus stays in the composer's field. That is why a press of the mouse button is
+ * The users to mention, or the groups to link to. The focus stays in the composer's field. That is why a press of the mouse button is
  * prevented.
  */
-export function SuggestionList({ id, users, active, onPick }: SuggestionListProps) {
+export function SuggestionList({ id, options, active, onPick }: SuggestionListProps) {
   const { texts } = useEnvironment();
-  const names = useDistinctNames(users);
+  const names = useSuggestionNames(options);
   return (
-    <div className="carillon-suggestions" id={id} role="listbox" aria-label={texts.members}>
-      {users.map((user, index) => (
+    <div
+      className="carillon-suggestions"
+      id={id}
+      role="listbox"
+      aria-label={active.isGroup ? texts.conversations : texts.members}
+    >
+      {options.map((option, index) => (
         <div
-          key={user.id}
+          key={option.id}
           id={`${id}-${index}`}
           role="option"
-          aria-selected={user === active}
+          aria-selected={option === active}
           onMouseDown={event => event.preventDefault()}
-          onClick={() => onPick(user)}
+          onClick={() => onPick(option)}
         >
-          {user === EVERYONE ? (
+          {option === EVERYONE ? (
             <>
               <span className="carillon-avatar" style={{ background: "var(--carillon-field)" }}>
                 <Icon path={ICONS.mention} />
               </span>
-              <bdi>@{user.name}</bdi>
+              <bdi>@{option.name}</bdi>
               <small>{texts.mentionAll}</small>
             </>
           ) : (
             <>
-              <Avatar name={user.name} userId={user.id} picture={user.picture} />
+              <Avatar
+                name={option.name}
+                userId={option.isGroup ? undefined : option.id}
+                picture={option.picture}
+              />
               <bdi>{names[index]}</bdi>
             </>
           )}

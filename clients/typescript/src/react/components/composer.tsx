@@ -18,6 +18,7 @@ import { DefaultComposerButtons } from "./composer-buttons.tsx";
 import { Denial, FileList, SuggestionList, TargetQuote } from "./composer-panels.tsx";
 import { useEnvironment } from "./context.tsx";
 import { useEdit } from "./editing.ts";
+import { useHasGroupLinks } from "./group-links.ts";
 import { isTouchScreen, useEscape, useKept, useLibrary } from "./hooks.ts";
 import { IconButton, ICONS } from "./icons.tsx";
 import {
@@ -28,11 +29,11 @@ import {
   prepare,
   sendersOf,
   useDraft,
+  useSuggestionNames,
   useSuggestions,
   type Suggestion,
 } from "./input.ts";
 import { applyEdit } from "./markup.ts";
-import { useDistinctNames } from "./names.ts";
 import { ScheduledDialog, ScheduleDialog } from "./screens.tsx";
 import { isTooEarly, useSlowMode } from "./slow-mode.ts";
 
@@ -143,7 +144,7 @@ function Editor(props: EditorProps) {
   );
 }
 
-/** What stands above the field: errors, the quoted message, the files, and the users to mention. */
+/** What stands above the field: errors, the quoted message, the files, and the suggestions. */
 function Panels({ timeline, editor }: { timeline: LiveTimeline; editor: EditorState }) {
   const { texts } = useEnvironment();
   const { listId, mention } = editor;
@@ -175,7 +176,9 @@ function Panels({ timeline, editor }: { timeline: LiveTimeline; editor: EditorSt
       {!editing && files.length > 0 && (
         <FileList files={files} onChange={setFiles} asFiles={asFiles} onAsFiles={setAsFiles} />
       )}
-      {suggestion && <SuggestionList id={listId} users={suggestions} active={suggestion} onPick={mention} />}
+      {suggestion && (
+        <SuggestionList id={listId} options={suggestions} active={suggestion} onPick={mention} />
+      )}
     </>
   );
 }
@@ -306,7 +309,7 @@ function useMessage({ timeline, target, onTargetEnd }: EditorProps) {
 
 type Mentions = ReturnType<typeof useMentions>;
 
-/** The users to suggest for the `@word` before the caret, and those whom the user has picked. */
+/** The users or groups to suggest for the word before the caret, and those that the user has picked. */
 function useMentions(timeline: LiveTimeline, text: string, permissions: Permissions) {
   const [caret, setCaret] = useState(0);
   /** The index of the highlighted suggestion. */
@@ -317,7 +320,7 @@ function useMentions(timeline: LiveTimeline, text: string, permissions: Permissi
 
   const beforeCaret = text === dismissedText ? "" : text.slice(0, caret);
   const { start, suggestions } = useSuggestions(timeline, beforeCaret, permissions);
-  const names = useDistinctNames(suggestions);
+  const names = useSuggestionNames(suggestions);
   const suggestion = suggestions[active] ?? suggestions[0];
 
   const dismiss = () => setDismissedText(text);
@@ -443,11 +446,13 @@ function useTyping(timeline: LiveTimeline, field: FieldRef, message: Message, me
     change(text.slice(0, from) + part + text.slice(to), nextCaret.current);
   }
 
-  function mention(user: Suggestion) {
-    if (user !== EVERYONE) setPicked([user, ...picked.filter(({ id }) => id !== user.id)]);
+  function mention(chosen: Suggestion) {
+    const isOther = ({ id, isGroup }: Suggestion) => id !== chosen.id || isGroup !== chosen.isGroup;
+    if (chosen !== EVERYONE) setPicked([chosen, ...picked.filter(isOther)]);
+    if (chosen.isGroup) return replace(start, caret, `#${chosen.name} `);
     // A name that could be another user's is replaced by the id.
-    const isDistinct = names[suggestions.indexOf(user)] === user.name;
-    replace(start, caret, `@${isDistinct ? user.name : user.id} `);
+    const isDistinct = names[suggestions.indexOf(chosen)] === chosen.name;
+    replace(start, caret, `@${isDistinct ? chosen.name : chosen.id} `);
   }
 
   return { change, replace, mention };
@@ -470,12 +475,16 @@ function useSending({ timeline, permissions, onSent, onTargetEnd }: EditorProps,
   const { picked } = mentions;
   const { chat } = useEnvironment();
   const { id } = timeline;
+  const hasGroupLinks = useHasGroupLinks();
   /** Each send waits for the previous one, because a lookup of mentions could change their order. */
   const lastSubmit = useRef(Promise.resolve());
 
   // A text of only spaces becomes empty, and any other stays untrimmed. Picked users win among equal names.
   const prepareText = () =>
-    prepare(chat, id, text.trim() && text, [...picked, ...sendersOf(timeline)], permissions.mentionAll);
+    prepare(chat, id, text.trim() && text, [...picked, ...sendersOf(timeline)], {
+      mayMentionAll: permissions.mentionAll,
+      hasGroupLinks,
+    });
 
   function clear() {
     change("", 0);

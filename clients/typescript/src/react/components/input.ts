@@ -1,7 +1,8 @@
 // The state behind the composer's text field: the draft, the users to mention, and the content to send.
 //
 // The draft is the unsent text, which the cluster shares between the user's devices. A mention is `@` with a
-// name or an id. Marks are the Markdown signs that a user types, such as `**`.
+// name or an id, and a link to a group is `#` with its name. Marks are the Markdown signs that a user types,
+// such as `**`.
 import { useCallback, useEffect, useRef, useState } from "react";
 import type { Chat } from "../../api.ts";
 import type { Content } from "../../contract.ts";
@@ -10,15 +11,18 @@ import type { Permissions } from "../../messenger/index.ts";
 import { useMembers } from "../index.ts";
 import type { LiveTimeline } from "../views.ts";
 import { useChat } from "./context.tsx";
+import { findGroups, useGroupSearch, useHasGroupLinks } from "./group-links.ts";
 import { library } from "./hooks.ts";
-import { ALL, mentionStarts, toContent, typedMention, type Mentionable } from "./markup.ts";
+import { ALL, groupLinkStarts, mentionStarts, NUMBER_OR_COLOUR, toContent } from "./markup.ts";
+import { typedGroupLink, typedMention, type Mentionable } from "./markup.ts";
+import { useDistinctNames } from "./names.ts";
 
 /** The draft is stored when the text has not changed for this time. */
 const DRAFT_DELAY_MS = 1000;
 const SUGGESTIONS_MAX = 6;
-/** The word after `@` in a finished text, without punctuation at its end: "bob" in "@bob.". */
+/** The word after `@` or `#` in a finished text, without punctuation at its end: "bob" in "@bob.". */
 const NAME_START = /^[\p{L}\p{M}\p{N}_.-]{0,63}[\p{L}\p{M}\p{N}]/u;
-/** A message looks up this many unknown names. */
+/** A message looks up this many unknown users, and as many groups. */
 const LOOKUPS_MAX = 10;
 /** A message waits this long for its styles and mentions. Then it goes without those that are missing. */
 const PREPARE_MS_MAX = 3_000;
@@ -113,6 +117,7 @@ export function useDraft({ id, draft, setDraft }: LiveTimeline, onError: (error:
 
 export interface Suggestion extends Mentionable {
   picture: string | undefined;
+  isGroup?: boolean;
 }
 
 /** The suggestion `@all`. No user has an empty id. */
@@ -128,8 +133,36 @@ export function sendersOf({ items }: LiveTimeline): Suggestion[] {
 
 const distinct = (users: Suggestion[]) => [...new Map(users.map(user => [user.id, user])).values()];
 
-/** Returns the users that fit the `@word` before the caret, and where that word starts. */
+const startsAny = (parts: string[], word: string) =>
+  parts.some(part => part.toLowerCase().startsWith(word.toLowerCase()));
+
+/** Returns the users or groups that fit the `@word` or `#word` before the caret, and where that word starts. */
 export function useSuggestions(timeline: LiveTimeline, beforeCaret: string, may: Permissions) {
+  const users = useUserSuggestions(timeline, beforeCaret, may);
+  return useGroupSuggestions(beforeCaret) ?? users;
+}
+
+/** Returns the names under which suggestions show. Only users get their ids added, if their names look alike. */
+export function useSuggestionNames(suggestions: Suggestion[]) {
+  const names = useDistinctNames(suggestions.filter(one => !one.isGroup));
+  return suggestions.map((one, index) => (one.isGroup ? `#${one.name}` : names[index]));
+}
+
+function useGroupSuggestions(beforeCaret: string) {
+  const typed = useHasGroupLinks() ? typedGroupLink(beforeCaret) : undefined;
+  // The first pages answer each key at once, and the search adds the groups that they lack.
+  const first = useGroupSearch(typed && "");
+  const found = useGroupSearch(typed?.word || undefined);
+  if (!typed) return;
+  const fitting = [...first, ...found].filter(({ name }) =>
+    startsAny([name, ...name.split(/[\s_-]+/)], typed.word),
+  );
+  // Enter picks the first suggestion, so a name that is typed in full comes first.
+  const exact = fitting.filter(({ name }) => name.toLowerCase() === typed.word.toLowerCase());
+  return { start: typed.start, suggestions: distinct([...exact, ...fitting]).slice(0, SUGGESTIONS_MAX) };
+}
+
+function useUserSuggestions(timeline: LiveTimeline, beforeCaret: string, may: Permissions) {
   const chat = useChat();
   const { start, word } = typedMention(beforeCaret) ?? {};
   // A thread has the members of its parent. Without an id, `useMembers` reads nothing.
@@ -144,8 +177,7 @@ export function useSuggestions(timeline: LiveTimeline, beforeCaret: string, may:
     name: profile?.name || id,
     picture: profile?.avatar_url,
   });
-  const fits = ({ id, name }: Suggestion) =>
-    [id, ...name.split(/\s+/)].some(part => part.toLowerCase().startsWith(word.toLowerCase()));
+  const fits = ({ id, name }: Suggestion) => startsAny([id, ...name.split(/\s+/)], word);
   const known = [...sendersOf(timeline), ...first.items.map(toUser)].filter(fits);
   const users = distinct([...known, ...found.items.map(toUser)]).filter(({ id }) => id !== chat.user);
   const suggestions = users.slice(0, SUGGESTIONS_MAX);
@@ -155,24 +187,33 @@ export function useSuggestions(timeline: LiveTimeline, beforeCaret: string, may:
   return { start: start!, suggestions };
 }
 
-/** Returns the content for a typed text. Looks for the members whom it names, and who are not `known`. */
+/** Returns the content for a typed text. Looks for the members and groups that it names, and that are not `known`. */
 export async function prepare(
   chat: Chat,
   id: string,
   text: string,
-  known: Mentionable[],
-  mayMentionAll: boolean,
+  known: Suggestion[],
+  { mayMentionAll, hasGroupLinks }: { mayMentionAll: boolean; hasGroupLinks: boolean },
 ): Promise<Content> {
-  const users = [...known];
-  // Without marks, the only styles are the mentions of known users.
-  const named = toContent(text, [], users).styles!.map(({ start }) => start);
-  const unknown = mentionStarts(text)
-    .filter(start => !named.includes(start))
-    .flatMap(start => NAME_START.exec(text.slice(start + 1))?.[0] ?? [])
-    .filter(name => !mayMentionAll || name.toLowerCase() !== ALL);
-  const queries = chat.status.getSnapshot().state === "online" ? [...new Set(unknown)] : [];
+  const users: Mentionable[] = known.filter(one => !one.isGroup);
+  const groups = known.filter(one => one.isGroup);
+  // Without marks, the only styles are the known names.
+  const named = toContent(text, [], users, false, groups).styles!.map(({ start }) => start);
+  const isOnline = chat.status.getSnapshot().state === "online";
+  function unknownAt(starts: number[], isName: (word: string) => boolean) {
+    const words = starts
+      .filter(start => isOnline && !named.includes(start))
+      .flatMap(start => NAME_START.exec(text.slice(start + 1))?.[0] ?? []);
+    return [...new Set(words.filter(isName))].slice(0, LOOKUPS_MAX);
+  }
 
-  const lookups = queries.slice(0, LOOKUPS_MAX).map(async query => {
+  const groupQueries = unknownAt(
+    hasGroupLinks ? groupLinkStarts(text) : [],
+    word => !NUMBER_OR_COLOUR.test(word),
+  );
+  const groupLookups = groupQueries.map(async query => groups.push(...(await findGroups(chat, query))));
+  const userQueries = unknownAt(mentionStarts(text), word => !mayMentionAll || word.toLowerCase() !== ALL);
+  const userLookups = userQueries.map(async query => {
     const { members = [], profiles = [] } = await chat.call("ListMembers", {
       conversation_id: parentOf(id),
       query,
@@ -185,12 +226,12 @@ export async function prepare(
   // Wait for the lookups and the Markdown parser, but only for a limited time.
   let timer: ReturnType<typeof setTimeout> | undefined;
   await Promise.race([
-    Promise.allSettled([...lookups, hasMarks(text) && MARKDOWN.load()]),
+    Promise.allSettled([...userLookups, ...groupLookups, hasMarks(text) && MARKDOWN.load()]),
     new Promise(resolve => (timer = setTimeout(resolve, PREPARE_MS_MAX))),
   ]);
   clearTimeout(timer);
 
   const others = users.filter(({ id }) => id !== chat.user);
 
-  return toContent(text, MARKDOWN.module?.findStyles(text) ?? [], others, mayMentionAll);
+  return toContent(text, MARKDOWN.module?.findStyles(text) ?? [], others, mayMentionAll, groups);
 }

@@ -25,6 +25,10 @@ export const FENCE = "```";
 export const SPACED_LETTER = "(?![\\p{sc=Han}\\p{scx=Hira}\\p{scx=Kana}\\p{sc=Thai}])[\\p{L}\\p{N}]";
 /** An `@` within a word or a path, as in an email address, starts no mention. */
 const MENTION_START = new RegExp(`(?<!${SPACED_LETTER}|[/_.])@`, "gu");
+/** Nor does a `#` within a word or a URL start a link to a group. */
+const GROUP_LINK_START = new RegExp(`#(?<!(?:${SPACED_LETTER}|[/_.&#]|(?:://|www\\.)\\S*)#)`, "gu");
+/** After `#`, these are a number or a colour, whatever the names of the groups are. */
+export const NUMBER_OR_COLOUR = /^(\d+|[\da-f]{3}|[\da-f]{6}|[\da-f]{8})$/i;
 /** Keeps `@ann` from matching in `@anna` or `@ann.lee`. */
 const WORD_CONTINUES = new RegExp(`^[-_.@]?${SPACED_LETTER}`, "u");
 /** A browser lays out all of a preview, also what it does not show. That takes seconds for some long texts. */
@@ -33,7 +37,7 @@ const SUMMARY_LENGTH_MAX = 500;
 const STYLES_MAX = 500;
 const MENTIONS_MAX = 100;
 
-/** A user whom a text can mention as `@name`. */
+/** A user whom a text can mention as `@name`, or a group to which it can link as `#name`. */
 export interface Mentionable {
   id: string;
   name: string;
@@ -80,10 +84,14 @@ export function unexpectedHost(label: string, url: string): string | undefined {
 /** Returns the positions of each `@` that may start a mention. */
 export const mentionStarts = (text: string) => [...text.matchAll(MENTION_START)].map(({ index }) => index);
 
+/** Returns the positions of each `#` that may start a link to a group. */
+export const groupLinkStarts = (text: string) =>
+  [...text.matchAll(GROUP_LINK_START)].map(({ index }) => index);
+
 /** Returns the positions of each `@all`. */
 export const allStarts = (text: string) => mentionStarts(text).filter(start => isNameAt(text, start, ALL));
 
-/** Whether a name in lower case follows the `@` at `start`, as a whole. */
+/** Whether a name in lower case follows the `@` or `#` at `start`, as a whole. */
 function isNameAt(text: string, start: number, name: string) {
   const end = start + 1 + name.length;
   return text.slice(start + 1, end).toLowerCase() === name && !WORD_CONTINUES.test(text.slice(end));
@@ -101,24 +109,39 @@ export function typedMention(text: string) {
   return word === undefined ? undefined : { start: start!, word };
 }
 
+/** Returns the `#word` that the user is typing at the end of a text, and the position of its `#`. */
+export function typedGroupLink(text: string) {
+  const start = groupLinkStarts(text).at(-1);
+  const word = start === undefined ? undefined : NAME.exec(text.slice(start + 1))?.[0];
+  // An odd number of backticks has opened code.
+  const isInCode = text.split("`").length % 2 === 0;
+  return word === undefined || isInCode || NUMBER_OR_COLOUR.test(word) ? undefined : { start: start!, word };
+}
+
+/** The longest name comes first, so that "@Ann Lee" does not match Ann. */
+const forMatching = (named: readonly Mentionable[]) =>
+  named
+    .map(({ id, name }) => ({ id, name: name.toLowerCase() }))
+    .sort((a, b) => b.name.length - a.name.length);
+
 /**
  * Returns the content for a typed text, which stays exactly as it is, and the styles of its marks. `@name` and
- * `@id` are mentions in any case. Of two users with the same name, a mention means the first.
+ * `@id` are mentions in any case. Of two users with the same name, a mention means the first. `#name` is a
+ * link to one of `groups`, by the same rules.
  */
 export function toContent(
   text: string,
   marked: TextStyle[],
   users: readonly Mentionable[],
   mayMentionAll = false,
+  groups: readonly Mentionable[] = [],
 ): Content {
   const code = toSpans(marked).filter(isCode);
-  // The longest name comes first, so that "@Ann Lee" does not match Ann.
-  const names = users
-    .flatMap(({ id, name }) => [name, id].map(name => ({ id, name: name.toLowerCase() })))
-    .sort((a, b) => b.name.length - a.name.length);
+  const isInCode = (start: number) => code.some(span => span.start <= start && start < span.end);
+  const names = forMatching(users.flatMap(({ id, name }) => [name, id].map(name => ({ id, name }))));
   let mentions_all: true | undefined;
   const mentions = mentionStarts(text).flatMap((start): TextStyle[] => {
-    if (code.some(span => span.start <= start && start < span.end)) return [];
+    if (isInCode(start)) return [];
     const user = names.find(({ name }) => isNameAt(text, start, name));
     // A member who calls themselves "all" must not capture the word. "@All Stars" still means that user.
     if (mayMentionAll && (user?.name ?? ALL) === ALL && isNameAt(text, start, ALL)) {
@@ -127,15 +150,26 @@ export function toContent(
     }
     return user ? [{ start, length: user.name.length + 1, user_id: user.id }] : [];
   });
+  const groupNames = forMatching(groups);
+  const links = groupLinkStarts(text).flatMap((start): TextStyle[] => {
+    const group = !isInCode(start) && groupNames.find(({ name }) => isNameAt(text, start, name));
+    return group ? [{ start, length: group.name.length + 1, group_id: group.id }] : [];
+  });
   // The cluster rejects a message beyond these limits, so further styles and mentions stay plain text.
   // Each mention is a style, too, so the marks leave space for the maximum of mentions.
-  const styles = [...marked.slice(0, STYLES_MAX - MENTIONS_MAX), ...mentions.slice(0, MENTIONS_MAX)];
+  const styles = [
+    ...marked.slice(0, STYLES_MAX - MENTIONS_MAX),
+    ...[...mentions, ...links].slice(0, MENTIONS_MAX),
+  ];
   return { text, styles, mentioned_user_ids: mentionedIn(styles), mentions_all };
 }
 
 function mentionedIn(styles: TextStyle[]): string[] {
   return [...new Set(styles.flatMap(style => style.user_id ?? []))];
 }
+
+/** Whether a style is a mention or a link to a group. */
+const isName = (style: TextStyle) => Boolean(style.user_id ?? style.group_id);
 
 /** Applies an edited text to a message. The styles of unchanged parts stay, as do its other fields. */
 export function applyEdit(before: Content, edited: Content): Content {
@@ -158,17 +192,17 @@ export function applyEdit(before: Content, edited: Content): Content {
     const length = end - start;
     if (end <= from) return [{ ...style, start, length }];
     if (start >= to) return [{ ...style, start: start + growth, length }];
-    // A changed mention may name another user. `edited` has it again if it still is one.
-    if (style.user_id) return [];
+    // A changed name may mean another user or group. `edited` has it again if it still is one.
+    if (isName(style)) return [];
     // The style covers the new part if it covered all of the old one. Else it ends at the change.
     const first = start <= from ? start : to + growth;
     const last = end >= to ? end + growth : from;
     return last > first ? [{ ...style, start: first, length: last - first }] : [];
   });
 
-  // `edited` finds the unchanged mentions again. The old one wins, because a name may fit several users.
-  const isNew = ({ start, user_id }: TextStyle) =>
-    !user_id || !styles.some(style => style.user_id && style.start === start);
+  // `edited` finds the unchanged names again. The old style wins, because a name may fit several users or groups.
+  const isNew = (added: TextStyle) =>
+    !isName(added) || !styles.some(style => isName(style) && style.start === added.start);
   styles.push(...(edited.styles ?? []).filter(isNew));
 
   // A mention that had no style in the text stays.

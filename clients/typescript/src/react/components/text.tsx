@@ -4,7 +4,7 @@
 // the limits here keep a hostile message from blocking the page.
 import { Fragment, useMemo, useState, type ReactNode } from "react";
 import type { Content, Emphasis } from "../../contract.ts";
-import { Anchor } from "./anchors.tsx";
+import { Anchor, GroupLink } from "./anchors.tsx";
 import { CodeBlock } from "./code.tsx";
 import { useEnvironment } from "./context.tsx";
 import { library, useLibrary } from "./hooks.ts";
@@ -127,11 +127,15 @@ export function TextView({ text, styles = [], showMore, findLinks }: TextViewPro
 function withWhole(span: Span, text: string): Span {
   const whole = text.slice(span.start, span.end);
   if (span.link_url) return { ...span, host: unexpectedHost(cut(whole, SHOWN_LENGTH_MAX), span.link_url) };
+  // The sender chooses the label. It must look like a group, and not like a web address or a user.
+  if (span.group_id && !whole.startsWith("#")) return { ...span, group_id: undefined };
   return span.code_language === undefined ? span : { ...span, code: whole };
 }
 
 const kindOf = (span: Span) =>
-  span.emphasis ?? span.list?.part ?? (span.link_url ? "link" : span.user_id ? "user" : "code");
+  span.emphasis ??
+  span.list?.part ??
+  (span.link_url || span.group_id ? "link" : span.user_id ? "user" : "code");
 
 /** Nests the spans, and splits those that overlap. No kind nests in itself, which limits the depth. */
 function renderRange(text: string, from: number, to: number, spans: Span[]): ReactNode[] {
@@ -184,6 +188,7 @@ function wrap(span: Span, children: ReactNode[]): ReactNode {
         {children}
       </bdi>
     );
+  if (span.group_id) return <GroupLink id={span.group_id}>{children}</GroupLink>;
   if (span.code !== undefined) {
     const isWhole = children.length === 1 && children[0] === span.code;
     return (
