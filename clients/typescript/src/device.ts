@@ -43,6 +43,12 @@ function cachedToken(fetchToken: ChatOptions["token"]): Partial<ConnectionOption
   return fetchToken ? { token, onTokenRejected } : {};
 }
 
+/** The record of a device whose store is empty. */
+export function newDeviceRecord(user: string): DeviceRecord {
+  const counts = { unreadTotal: 0, epoch: 0, outboxCount: 0, outboxPlace: 0, storedSincePrune: 0 };
+  return { version: newestVersion(), user, device: randomId(), ...counts };
+}
+
 export class Device implements Context {
   readonly user: string;
   readonly limits: Limits;
@@ -79,8 +85,7 @@ export class Device implements Context {
   /** Opens the store, and connects in the background. */
   static async open(options: ChatOptions, store: Store, limits: Limits) {
     const { user } = options;
-    const counts = { unreadTotal: 0, epoch: 0, outboxCount: 0, outboxPlace: 0, storedSincePrune: 0 };
-    const initial = { version: newestVersion(), user, device: randomId(), ...counts };
+    const initial = newDeviceRecord(user);
     const load = async (mode: "read" | "durable") =>
       store.transaction(mode, transaction => {
         const isWriting = mode !== "read";

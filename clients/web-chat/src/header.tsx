@@ -25,7 +25,7 @@ import { describeStatus } from "./status.ts";
 
 /** The bar above the open conversation, with its name and the buttons for its dialogs. */
 export function Header({
-  timeline: { id, row },
+  timeline: { id, row, preview },
   scrollTo,
 }: {
   timeline: LiveTimeline;
@@ -40,7 +40,7 @@ export function Header({
   const otherId = otherUser(id, chat.user) ?? authorId;
   const other = useProfile(chat, otherId);
   const presence = usePresence(chat, otherId);
-  const group = useConversation(chat, otherId ? undefined : id).value;
+  const group = useConversation(chat, otherId || preview ? undefined : id).value ?? preview;
 
   const [dialog, setDialog] = useState<"details" | "pins">();
   const close = () => setDialog(undefined);
@@ -74,7 +74,7 @@ export function Header({
       <Avatar
         name={title}
         userId={otherId}
-        picture={other?.avatar_url ?? row?.picture}
+        picture={other?.avatar_url ?? row?.picture ?? preview?.avatar_url}
         online={presence?.online}
       />
       <div className="title">

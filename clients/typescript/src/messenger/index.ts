@@ -8,5 +8,6 @@ export * from "./lists.ts";
 export { mediaUrl } from "./media-urls.ts";
 export * from "./permissions.ts";
 export { openPermissions } from "./permissions-view.ts";
+export { openPreview } from "./preview.ts";
 export type { PagedSnapshot, PagedView, RemoteSnapshot, RemoteView } from "./remote.ts";
 export { openReservations, type Reservable } from "./reservations.ts";

@@ -78,7 +78,8 @@ async function readFacts(chat: Chat, id: string): Promise<Facts> {
 
   const { conversation = { conversation_id: id } } = response ?? {};
   // The cluster hides a group from strangers, and shows it to invited users. Neither is a member.
-  if (!response || conversation.inviter_id) return { conversation };
+  if (!response) return { conversation, preview: await readPreview(chat, id) };
+  if (conversation.inviter_id) return { conversation };
   const members = await readMembers(chat, conversation);
   // The group may hide its members. The user can read it, and so counts as an ordinary member.
   const member = members.find(one => one.user_id === user) ?? {
@@ -88,6 +89,13 @@ async function readFacts(chat: Chat, id: string): Promise<Facts> {
   };
   const roles = members.flatMap(({ user_id, role }) => (role === ORDINARY ? [] : [[user_id, role]]));
   return { conversation, member, roles: Object.fromEntries(roles), changeWindowMs };
+}
+
+/** Reads a group that the user has not joined. Unset if it is private, or does not exist. */
+async function readPreview(chat: Chat, conversation_id: string) {
+  if (!deviceOf(chat).status.features.includes("directory")) return;
+  const call = chat.call("GetConversation", { conversation_id, preview: true });
+  return (await unlessRejected(call, "not_found"))?.conversation;
 }
 
 /** Finds the end of the user's mute in the system messages, for a user who may not list the members. */

@@ -22,6 +22,8 @@ export interface PermissionFacts {
   user: string;
   /** Unset until it is known. */
   conversation?: Conversation;
+  /** A public group that the user has not joined, as the cluster shows it to that user. */
+  preview?: Conversation;
   /** The user's membership, or participation in a room. Unset if the user has none. */
   member?: Member;
   /** The roles of the owner and the admins, by user id. */
@@ -56,6 +58,8 @@ export interface Permissions {
   readonly send: boolean;
   /** Why the user may not send. */
   readonly sendDenied?: "not_member" | "invited" | "read_only" | "muted" | "blocked" | "reserved";
+  /** The group, if it is public and the user has not joined it. With `allow_preview`, `openPreview` reads it. */
+  readonly preview?: Conversation;
   readonly mutedUntilMs?: number;
   readonly mentionAll: boolean;
   readonly skipSlowMode: boolean;
@@ -99,7 +103,7 @@ const rankOf = (role?: MemberRole) => (role && RANKS[role]) || 0;
 /** What a user may do in a conversation, to its messages and to its members. */
 export function permissionsOf(facts: PermissionFacts): Permissions {
   const { user, conversation, member, roles, isBlocked, changeWindowMs = CHANGE_WINDOW_MS, nowMs } = facts;
-  const { hasThreads = false, isThread = false } = facts;
+  const { hasThreads = false, isThread = false, preview } = facts;
   const is = (...kinds: string[]) => kinds.some(kind => conversation?.kind === `CONVERSATION_KIND_${kind}`);
   /** Whether the action is open to users. A closed app reserves some for its backend. */
   const can = (action?: Reservable) => !facts.reserved?.some(reserved => reserved === action);
@@ -157,6 +161,7 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
     role: member?.role,
     send,
     sendDenied,
+    preview,
     mutedUntilMs,
     mentionAll: send && isGroup && allows(conversation?.mention_all_permission),
     skipSlowMode: isAdmin,
@@ -197,7 +202,7 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
         react,
         // A cluster with threads lets users remove their own reactions, also where they may no longer add
         // any.
-        unreact: react || (hasThreads && can("DeleteReaction") && isSent),
+        unreact: react || (hasThreads && can("DeleteReaction") && isSent && !preview),
 
         // A message with a reserved attribute belongs to the backend.
         edit: can("EditMessage") && mayChange && send && attributes.every(can),
@@ -207,7 +212,7 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
           (mayChange || isOwnComment || (isSent && rank > (isOwn ? 0 : rankOf(roles?.[sender])))),
 
         pin: mayPin && isSent && (rank > 0 || is("DIRECT", "SUPPORT")),
-        forward: can("SendMessage") && isSent,
+        forward: can("SendMessage") && isSent && !preview,
         report: can("CreateReport") && isSent && !isOwn && Boolean(sender),
         hide: can("HideMessages") && Boolean(seq) && hasReadPositions,
         listReactions: can("ListReactions") && isSent && listMembers,

@@ -11,13 +11,19 @@ import { useEnvironment } from "./context.tsx";
 import { Icon, IconButton, ICONS } from "./icons.tsx";
 import { EVERYONE, useSuggestionNames, type Suggestion } from "./input.ts";
 import { useDistinctName } from "./names.ts";
-import { InvitationBar } from "./screens.tsx";
+import { InvitationBar, JoinBar } from "./screens.tsx";
 import { Summary } from "./text.tsx";
 
-/** Tells why the user may not write. */
-export function Denial({ id, sendDenied = "not_member", mutedUntilMs }: Permissions & { id: string }) {
+/** Tells why the user may not write, or offers to join. */
+export function Denial({
+  id,
+  sendDenied = "not_member",
+  mutedUntilMs,
+  preview,
+}: Permissions & { id: string }) {
   const { texts, formats } = useEnvironment();
   if (sendDenied === "invited") return <InvitationBar id={id} />;
+  if (preview) return <JoinBar group={preview} />;
   const reasons = {
     not_member: texts.deniedNotMember,
     read_only: threadRoot(id) ? texts.deniedReplies : texts.deniedReadOnly,
@@ -101,7 +107,7 @@ export function FileList({ files, onChange, asFiles, onAsFiles }: FileListProps)
         ))}
       </ul>
       {files.some(file => /^(image|video)\//.test(file.type)) && (
-        <label className="carillon-option carillon-as-files">
+        <label className="carillon-option">
           <input type="checkbox" checked={asFiles} onChange={event => onAsFiles(event.target.checked)} />
           <span>{texts.sendAsFiles}</span>
         </label>

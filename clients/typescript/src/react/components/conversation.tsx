@@ -6,12 +6,14 @@ import type { DragEvent, ReactNode, Ref, RefObject } from "react";
 import type { TimelineItem } from "../../api.ts";
 import { parentOf, threadId, threadRoot } from "../../ids.ts";
 import { useAllows } from "../messenger.ts";
-import { useStatus, useTimeline, type LiveTimeline } from "../views.ts";
+import { usePermissions } from "../permissions.ts";
+import { useStatus, type LiveTimeline } from "../views.ts";
 import { AnnouncementBar } from "./announcement.tsx";
 import { Composer, type ComposerHandle, type ComposerTarget } from "./composer.tsx";
 import { useEnvironment } from "./context.tsx";
+import { useTimelineOrPreview } from "./previews.ts";
 import { useRepeatedJump } from "./route.ts";
-import { SupportRating } from "./screens.tsx";
+import { GroupCard, SupportRating } from "./screens.tsx";
 import { ThreadBar, ThreadFrame, ThreadRoot } from "./thread.tsx";
 import { TimelineView, type TimelineHandle } from "./timeline.tsx";
 
@@ -33,7 +35,8 @@ export interface ConversationViewProps {
 
 /**
  * A timeline with its composer, with replies, edits, and files by drag and drop. A thread opens in a panel
- * beside it, or in its place if the space is narrow. Fills its parent's height.
+ * beside it, or in its place if the space is narrow. A public group that the user has not joined shows as a
+ * preview. Fills its parent's height.
  */
 export function ConversationView(props: ConversationViewProps) {
   const { chat } = useEnvironment();
@@ -57,10 +60,13 @@ function useOpenId({ id, around }: ConversationViewProps) {
 /** A conversation, and beside it the open thread, if there is one. */
 function WithThread(props: ConversationViewProps) {
   const { id, around, renderHeader, autoFocus = true, className = "" } = props;
-  const { texts } = useEnvironment();
+  const { chat, texts } = useEnvironment();
   const { openId, open } = useOpenId(props);
   const parentId = parentOf(openId);
-  const root = threadRoot(openId);
+  const { preview } = usePermissions(chat, parentId);
+  const root = preview && !preview.allow_preview ? undefined : threadRoot(openId);
+  // Joining and leaving replace the timelines, so their views start again.
+  const access = preview ? "preview" : "live";
   // Decided once: if the view starts with a thread, the thread's composer gets the focus.
   const [focusesParent] = useState(autoFocus && !root);
   const element = useRef<HTMLDivElement>(null);
@@ -114,6 +120,7 @@ function WithThread(props: ConversationViewProps) {
       data-thread={Boolean(root)}
     >
       <OpenConversation
+        key={access}
         {...{ renderHeader, onThread, messages }}
         id={parentId}
         around={id === parentId ? around : undefined}
@@ -122,6 +129,7 @@ function WithThread(props: ConversationViewProps) {
       {root && (
         <ThreadFrame key={openId} autoFocus={autoFocus || Boolean(opener.current)} onClose={close}>
           <OpenConversation
+            key={access}
             id={openId}
             around={id === openId ? around : undefined}
             messages={replies}
@@ -150,7 +158,10 @@ function OpenConversation(props: OpenConversationProps) {
   const { chat, texts } = useEnvironment();
   // A later `around` is a jump in the open timeline, which keeps its elements and its unsent items.
   const [opensAt] = useState(around);
-  const timeline = useTimeline(chat, id, { around: opensAt });
+  const timeline = useTimelineOrPreview(id, opensAt);
+  const { preview } = timeline;
+  // The cluster also denies the preview to a user whom the group has banned.
+  const isClosed = preview && (!preview.allow_preview || timeline.error?.code === "not_found");
   const composer = useRef<ComposerHandle>(null);
   const [target, setTarget] = useState<ComposerTarget>();
   const allows = useAllows(chat);
@@ -186,14 +197,18 @@ function OpenConversation(props: OpenConversationProps) {
     >
       {renderHeader?.(timeline, scrollTo)}
       <AnnouncementBar id={id} />
-      <TimelineView
-        ref={messages}
-        timeline={timeline}
-        around={opensAt}
-        onReply={onReply}
-        onEdit={onEdit}
-        onThread={onThread}
-      />
+      {isClosed ? (
+        <GroupCard group={preview} />
+      ) : (
+        <TimelineView
+          ref={messages}
+          timeline={timeline}
+          around={opensAt}
+          onReply={onReply}
+          onEdit={onEdit}
+          onThread={onThread}
+        />
+      )}
       {id.startsWith("support:") && id.endsWith(`,${chat.user}`) && <SupportRating id={id} />}
       <Composer
         ref={composer}

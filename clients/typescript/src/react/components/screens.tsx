@@ -29,6 +29,10 @@ export const JoinRequestList = screen("JoinRequestList");
 export const InvitationList = screen("InvitationList");
 /** Accepts or declines the invitation to one group. */
 export const InvitationBar = screen("InvitationBar");
+/** Names a public group that the user has not joined, and joins it. */
+export const JoinBar = screen("JoinBar");
+/** Stands in for the messages of a public group that only its members can read. */
+export const GroupCard = screen("GroupCard");
 /** Asks whether to join the group of an invite link. */
 export const JoinDialog = screen("JoinDialog");
 /** Contacts, contact requests and blocked users. */

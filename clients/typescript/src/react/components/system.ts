@@ -66,6 +66,8 @@ function describe(system: SystemMessage, texts: Texts, actor: string, users: str
   if (updated) {
     const { attributes, ...settings } = updated.update ?? {};
     if (attributes && !Object.keys(settings).length) return texts.attributesChanged(actor, attributes);
+    if (settings.allow_preview !== undefined)
+      return settings.allow_preview ? texts.previewAllowed(actor) : texts.previewEnded(actor);
     return settings.name ? texts.renamed(actor, settings.name) : texts.updated(actor);
   }
   if (muted) return muted.until_ms ? texts.muted(actor, users) : texts.unmuted(actor, users);

@@ -6,12 +6,13 @@
 import { useEffect, useLayoutEffect, useRef, useState, type ReactNode } from "react";
 import { joinConversation, leaveConversation } from "../../messenger/index.ts";
 import { usePermissions } from "../permissions.ts";
-import { useTimeline, type LiveTimeline } from "../views.ts";
+import type { LiveTimeline } from "../views.ts";
 import { useCommands } from "./actions.tsx";
 import { useEnvironment } from "./context.tsx";
 import { useEscape } from "./hooks.ts";
 import { IconButton, ICONS } from "./icons.tsx";
 import { Item } from "./message.tsx";
+import { useTimelineOrPreview } from "./previews.ts";
 import { LinkButton } from "./text.tsx";
 
 /**
@@ -104,8 +105,8 @@ export function ThreadBar({
 /** The root, from a timeline of the parent. So it is live, has its commands, and shows without a network. */
 export function ThreadRoot(props: { conversation: string; seq: number; jumpTo(seq: number): void }) {
   const { conversation, seq, jumpTo } = props;
-  const { chat, texts } = useEnvironment();
-  const parent = useTimeline(chat, conversation, { around: seq });
+  const { texts } = useEnvironment();
+  const parent = useTimelineOrPreview(conversation, seq);
   // New messages of the parent must not push the root out of the loaded range.
   useEffect(() => parent.keep(seq), [parent.keep, seq]);
   const { source, dialog, error } = useCommands(parent, { jumpTo });

@@ -212,6 +212,32 @@ function DirectThreads({ id }: { id: string }) {
   return rule && <Switch label={texts.mayReply} value={rule !== "GROUP_PERMISSION_NOBODY"} save={save} />;
 }
 
+/** A preview needs the history from the start, so turning it on sets that, too. */
+function PreviewSetting({
+  group,
+  update,
+}: {
+  group: Conversation;
+  update(change: ConversationUpdate): Promise<unknown>;
+}) {
+  const { chat, texts } = useEnvironment();
+  if (!useStatus(chat).features.includes("directory") || group.kind === "CONVERSATION_KIND_ROOM") return null;
+  const history_visibility = "HISTORY_VISIBILITY_FROM_START";
+  const hasHistory = group.history_visibility === history_visibility;
+  return (
+    <>
+      <Switch
+        label={texts.allowPreview}
+        value={Boolean(group.allow_preview) && hasHistory}
+        save={allow_preview =>
+          update({ allow_preview, ...(allow_preview && !hasHistory && { history_visibility }) })
+        }
+      />
+      {!hasHistory && <small className="carillon-hint">{texts.previewShowsHistory}</small>}
+    </>
+  );
+}
+
 function GroupSettings({ id, group }: { id: string; group: Conversation }) {
   const { chat, texts, formats } = useEnvironment();
   const update = (update: ConversationUpdate) => updateConversation(chat, id, update);
@@ -270,6 +296,7 @@ function GroupSettings({ id, group }: { id: string; group: Conversation }) {
           ]}
           save={join_rule => update({ join_rule })}
         />
+        {join_rule === "JOIN_RULE_PUBLIC" && <PreviewSetting group={group} update={update} />}
         {hasThreads && group.reply_permission && (
           <Choice<GroupPermission>
             label={isChannel ? texts.mayComment : texts.mayReply}

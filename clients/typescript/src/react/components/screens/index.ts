@@ -5,6 +5,7 @@ export { MemberList } from "./members.tsx";
 export { ForwardDialog, MessageInfoDialog, PinsDialog } from "./messages.tsx";
 export { NewChatDialog } from "./new-chat.tsx";
 export { PeoplePicker } from "./people.tsx";
+export { GroupCard, JoinBar } from "./preview.tsx";
 export { ProfileDialog } from "./profile.tsx";
 export { SupportRating } from "./rating.tsx";
 export { ReportDialog } from "./report.tsx";

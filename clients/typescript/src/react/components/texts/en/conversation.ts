@@ -136,6 +136,8 @@ export const conversation = {
   joinRequested: (actor: string) => `${actor} asked to join`,
   renamed: (actor: string, name: string) => `${actor} renamed the group to “${name}”`,
   updated: (actor: string) => `${actor} changed the group's settings`,
+  previewAllowed: (actor: string) => `${actor} allowed reading before joining`,
+  previewEnded: (actor: string) => `${actor} turned off reading before joining`,
   /** Only the app knows what its attributes mean. A removed one has an empty value. */
   attributesChanged: (actor: string, _changed: Record<string, string>) => `${actor} updated the details`,
   madeOwner: (actor: string, user: string) => `${actor} made ${user} the owner`,
