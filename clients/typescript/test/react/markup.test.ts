@@ -7,6 +7,7 @@ import {
   safeLink,
   summarize,
   toContent,
+  typedGroupLink,
   typedMention,
   withoutMarks,
 } from "../../src/react/components/markup.ts";
@@ -150,4 +151,29 @@ test("@all mentions all members, if the user may", () => {
     true,
     undefined,
   ]);
+});
+
+const GROUPS = [
+  { id: "g1", name: "Team" },
+  { id: "g2", name: "Team plans" },
+];
+const withGroups = (text: string) => toContent(text, findStyles(text), [], false, GROUPS);
+const linked = ({ styles = [] }: Content) => styles.flatMap(style => style.group_id ?? []);
+
+test("a group's whole name after # is a link, but not in a word, a URL or code", () => {
+  expect(linked(withGroups("#team, (#Team plans) 见#team"))).toEqual(["g1", "g2", "g1"]);
+  for (const text of ["#teams", "a#team", "`#team`", "https://a.example/?b=#team", "a.example/#team"])
+    expect(linked(withGroups(text)), text).toEqual([]);
+});
+
+test("numbers, colours and open code get no suggestions of groups", () => {
+  expect(typedGroupLink("see #te")).toEqual({ start: 4, word: "te" });
+  for (const text of ["#1", "#fff", "#00ff00", "`a #te", "C#", "# "])
+    expect(typedGroupLink(text), text).toBeUndefined();
+});
+
+test("an edit keeps a link to a group once, and drops it when its name changes", () => {
+  const before = withGroups("see #team now");
+  expect(linked(applyEdit(before, withGroups("see #team today")))).toEqual(["g1"]);
+  expect(linked(applyEdit(before, withGroups("see #tram now")))).toEqual([]);
 });
