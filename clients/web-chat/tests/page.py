@@ -1,5 +1,6 @@
 """Uses a page as a person does: with mouse and keyboard events, not with calls of its scripts."""
 
+import contextlib
 import json
 import pathlib
 import struct
@@ -73,6 +74,9 @@ class Page(Window):
         """Opens a URL, or reloads the page, and waits for the new document."""
         self.run("window.isOld = true")
         self.command(*(["Page.navigate"] if url else ["Page.reload"]), **({"url": url} if url else {}))
+        # A script that runs just when the old document goes away gets an error.
+        with contextlib.suppress(AssertionError):
+            self.wait_for("!window.isOld", True)
         self.wait_for("!window.isOld && document.readyState", "complete")
 
     def resize(self, width: int, height: int, scale: float = 1) -> None:
