@@ -3,6 +3,7 @@ import { conversation } from "./components/texts/ar/conversation.ts";
 import { errors } from "./components/texts/ar/errors.ts";
 import { screens } from "./components/texts/ar/screens.ts";
 import { social } from "./components/texts/ar/social.ts";
+import { team } from "./components/texts/ar/team.ts";
 import { describeErrors } from "./components/texts/errors.ts";
 
 /** The texts of the components in Arabic, for `ChatProvider`. */
@@ -12,5 +13,6 @@ export const ARABIC: Texts = {
   ...conversation,
   ...screens,
   ...social,
+  ...team,
   error: describeErrors(errors, "ar"),
 };

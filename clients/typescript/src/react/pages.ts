@@ -136,17 +136,20 @@ export function useConversationSearch(chat: Chat, query: string): Pages<Conversa
   return usePages(read, SEARCH_DELAY_MS);
 }
 
-/** Searches the users who are `searchable` by their names or ids, while the user types. */
-export function useProfileSearch(chat: Chat, query: string): Pages<Profile> {
+/**
+ * Searches the users who are `searchable` by their names or ids, while the user types. With `all`, an empty
+ * query lists them in no order, which needs the feature `directory`.
+ */
+export function useProfileSearch(chat: Chat, query: string, { all = false } = {}): Pages<Profile> {
   const words = query.trim();
   const read = useMemo((): ReadPage<Profile> | undefined => {
-    if (!words) return;
+    if (!words && !all) return;
     return async page_token => {
-      const page = await chat.call("SearchProfiles", { query: words, page_token });
+      const page = await chat.call("SearchProfiles", { ...(words ? { query: words } : { all }), page_token });
       return { items: page.profiles ?? [], next: page.next_page_token };
     };
-  }, [chat, words]);
-  return usePages(read, SEARCH_DELAY_MS);
+  }, [chat, words, all]);
+  return usePages(read, words ? SEARCH_DELAY_MS : 0);
 }
 
 /** Searches the public groups and channels by their names, while the user types. An empty query lists all. */

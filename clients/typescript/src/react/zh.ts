@@ -3,6 +3,7 @@ import { conversation } from "./components/texts/zh/conversation.ts";
 import { errors } from "./components/texts/zh/errors.ts";
 import { screens } from "./components/texts/zh/screens.ts";
 import { social } from "./components/texts/zh/social.ts";
+import { team } from "./components/texts/zh/team.ts";
 import { describeErrors } from "./components/texts/errors.ts";
 
 /** The texts of the components in Simplified Chinese, for `ChatProvider`. */
@@ -12,5 +13,6 @@ export const CHINESE: Texts = {
   ...conversation,
   ...screens,
   ...social,
+  ...team,
   error: describeErrors(errors, "zh-Hans"),
 };

@@ -1,4 +1,4 @@
-// The only module that knows the library behind overlays.tsx. Import it only from deferred modules.
+// The library behind overlays.tsx. Import it only from deferred modules.
 //
 // It implements dialogs, popovers, menus and tabs. A deferred module loads on first use, so Ariakit stays out
 // of the app's first bundle. An overlay is open while it is rendered: it only calls `onClose`, and its owner

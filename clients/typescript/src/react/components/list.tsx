@@ -38,6 +38,8 @@ export interface ConversationListViewProps extends ListOptions {
   /** The full id of the open conversation. */
   selectedId?: string;
   onSelect: (id: string, row: ConversationRow) => void;
+  /** What the list says without rows, such as "No mentions" for that `filter`. */
+  emptyText?: string;
   className?: string;
 }
 
@@ -119,7 +121,7 @@ interface RowsProps extends ConversationListViewProps {
   rows: readonly ConversationRow[];
 }
 
-function Rows({ selectedId, onSelect, archived, filter, list, rows }: RowsProps) {
+function Rows({ selectedId, onSelect, archived, filter, emptyText, list, rows }: RowsProps) {
   const { texts } = useEnvironment();
   const { loading, hasMore, loadMore } = list;
   const scroller = useRef<HTMLDivElement>(null);
@@ -164,7 +166,7 @@ function Rows({ selectedId, onSelect, archived, filter, list, rows }: RowsProps)
 
   return (
     <>
-      {!rows.length && <NoRows loading={loading || hasMore} archived={archived} />}
+      {!rows.length && <NoRows loading={loading || hasMore} archived={archived} text={emptyText} />}
       <div
         ref={scroller}
         className="carillon-scroller"
@@ -205,15 +207,15 @@ function Rows({ selectedId, onSelect, archived, filter, list, rows }: RowsProps)
 }
 
 /** Says why the list has no rows. */
-function NoRows({ loading, archived }: { loading: boolean; archived: boolean | undefined }) {
+function NoRows({ loading, archived, text }: { loading: boolean; archived?: boolean; text?: string }) {
   const { chat, texts } = useEnvironment();
   const { state } = useStatus(chat);
   // Only the cluster knows that there are no conversations.
   if (state !== "online" && state !== "connecting")
     return <EmptyState kind="offline" text={texts.listNotLoaded} />;
   if (loading || state === "connecting") return <EmptyState kind="loading" text={texts.loading} />;
-  if (archived) return <EmptyState kind="archive" text={texts.nothingArchived} />;
-  return <EmptyState kind="conversations" text={texts.noConversations} />;
+  if (archived) return <EmptyState kind="archive" text={text ?? texts.nothingArchived} />;
+  return <EmptyState kind="conversations" text={text ?? texts.noConversations} />;
 }
 
 /**

@@ -46,13 +46,17 @@ function subscribe(listener: () => void) {
   return () => removeEventListener("hashchange", listener);
 }
 
-/** Returns what the fragment of the page's address names, and the function that changes it. */
-export function useRoute(): Route {
-  const hash = useSyncExternalStore(
+/** Returns the fragment of the page's address. It is empty on a server. */
+export const useHash = () =>
+  useSyncExternalStore(
     subscribe,
     () => location.hash,
     () => "",
   );
+
+/** Returns what the fragment of the page's address names, and the function that changes it. */
+export function useRoute(): Route {
+  const hash = useHash();
   return useMemo(() => {
     const { id, seq } = parseConversationLink(hash) ?? {};
     return { id, seq, invitation: parseInviteLink(hash), open: openRoute };

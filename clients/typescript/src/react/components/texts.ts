@@ -2,6 +2,7 @@ import { conversation } from "./texts/en/conversation.ts";
 import { errors } from "./texts/en/errors.ts";
 import { screens } from "./texts/en/screens.ts";
 import type { SocialTexts } from "./texts/en/social.ts";
+import type { TeamTexts } from "./texts/en/team.ts";
 import { describeErrors } from "./texts/errors.ts";
 
 /** The default texts of the components. `ChatProvider` takes replacements, or another language. */
@@ -16,5 +17,5 @@ export const ENGLISH = {
   error: describeErrors(errors),
 };
 
-/** The texts of feeds are optional, and English by default. */
-export type Texts = typeof ENGLISH & Partial<SocialTexts>;
+/** The texts of feeds and of the team chat are optional, and English by default. */
+export type Texts = typeof ENGLISH & Partial<SocialTexts & TeamTexts>;

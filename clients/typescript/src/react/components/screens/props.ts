@@ -75,4 +75,6 @@ export interface SearchResultsProps extends SelectProps {
   query: string;
   /** Searches only this conversation. */
   conversationId?: string;
+  /** Your own suggestions, in place of the conversations whose names match. */
+  suggestions?: ReactNode;
 }

@@ -14,7 +14,7 @@ import type { SearchResultsProps, SelectProps } from "./props.ts";
 import { List, Row, useTitle } from "./rows.tsx";
 import { snippetParts } from "./snippet.ts";
 
-export function SearchResults({ query, conversationId, onSelect }: SearchResultsProps) {
+export function SearchResults({ query, conversationId, suggestions, onSelect }: SearchResultsProps) {
   const { chat, texts } = useEnvironment();
   const allows = useAllows(chat);
   const { features } = useStatus(chat);
@@ -23,7 +23,8 @@ export function SearchResults({ query, conversationId, onSelect }: SearchResults
   const operators = useOperators(searchesMessages ? query : "", conversationId);
   const hits = useSearch(chat, operators.query, { conversationId });
   // Names are not searched within one conversation, or for a query that the cluster would reject as too long.
-  const matches = useConversationSearch(chat, conversationId || query.length > QUERY_LENGTH_MAX ? "" : query);
+  const searchesNames = !conversationId && !suggestions && query.length <= QUERY_LENGTH_MAX;
+  const matches = useConversationSearch(chat, searchesNames ? query : "");
   // A match is a group with a name, or a direct conversation with the user `other`. Without any, the section
   // is shown only if it is the sole one, so that it can say "no results".
   const hasMatches = matches.items.length > 0;
@@ -31,7 +32,8 @@ export function SearchResults({ query, conversationId, onSelect }: SearchResults
   return (
     <div className="carillon carillon-results" dir={texts.dir}>
       {operators.suggestions}
-      {(hasMatches || !searchesMessages) && (
+      {suggestions}
+      {!suggestions && (hasMatches || !searchesMessages) && (
         <Section title={texts.conversations}>
           <List pages={matches} empty={texts.noResults}>
             {({ conversation: { conversation_id: id = "", name, avatar_url } = {}, other }) => (

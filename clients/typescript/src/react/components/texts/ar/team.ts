@@ -1,0 +1,26 @@
+import type { TeamTexts } from "../en/team.ts";
+
+export const team: TeamTexts = {
+  channels: "القنوات",
+  directMessages: "الرسائل المباشرة",
+  mentions: "الإشارات",
+  people: "الأشخاص",
+  privateChannel: "قناة خاصة",
+  browseChannels: "تصفح القنوات",
+  newChannel: "إنشاء قناة",
+  newDirectMessage: "كتابة رسالة مباشرة",
+  channelName: "اسم القناة",
+  makePrivate: "خاصة: لا ينضم إليها إلا المدعوون",
+  findChannels: "ابحث عن قناة",
+  joinedChannel: "تم الانضمام",
+  noThreads: "تظهر سلاسل الردود هنا عندما ترد على رسالة أو تتلقى ردًا.",
+  noMentions: "ليست لديك إشارات غير مقروءة.",
+  chooseChannel: "اختر قناة أو شخصًا.",
+  searchAll: "بحث",
+  searchHint: "ابحث في الرسائل والأشخاص والقنوات. ضيّق البحث باستخدام \u2066from:\u2069 و\u2066in:\u2069",
+  peopleAndChannels: "الأشخاص والقنوات",
+  switchTo: "انتقل إلى…",
+  switchHint: "اسم قناة أو شخص",
+  nextUnread: "غير المقروء التالي",
+  toSidebar: "العودة إلى القنوات",
+};

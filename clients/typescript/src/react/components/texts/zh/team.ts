@@ -1,0 +1,26 @@
+import type { TeamTexts } from "../en/team.ts";
+
+export const team: TeamTexts = {
+  channels: "频道",
+  directMessages: "私信",
+  mentions: "提及",
+  people: "成员",
+  privateChannel: "私密频道",
+  browseChannels: "浏览频道",
+  newChannel: "创建频道",
+  newDirectMessage: "发私信",
+  channelName: "频道名称",
+  makePrivate: "私密：仅受邀者可加入",
+  findChannels: "查找频道",
+  joinedChannel: "已加入",
+  noThreads: "你回复消息或收到回复后，话题会显示在这里。",
+  noMentions: "没有未读的提及。",
+  chooseChannel: "请选择频道或成员。",
+  searchAll: "搜索",
+  searchHint: "搜索消息、成员和频道。可用 from: 和 in: 缩小范围",
+  peopleAndChannels: "成员和频道",
+  switchTo: "跳转到…",
+  switchHint: "频道或成员的名称",
+  nextUnread: "下一个未读",
+  toSidebar: "返回频道列表",
+};
