@@ -15,11 +15,12 @@ export function MentionBadge({ count }: { count: number }) {
   );
 }
 
-export function UnreadBadge({ count, muted }: { count: number; muted?: boolean }) {
-  const label = useEnvironment().texts.unreadCount(count);
+/** `label` says what it counts, if those are not unread messages. */
+export function UnreadBadge({ count, muted, label }: { count: number; muted?: boolean; label?: string }) {
+  const { texts } = useEnvironment();
   if (!count) return null;
   return (
-    <Sign label={label} className="carillon-badge" data-muted={muted}>
+    <Sign label={label ?? texts.unreadCount(count)} className="carillon-badge" data-muted={muted}>
       {count > BADGE_COUNT_MAX ? `${BADGE_COUNT_MAX}+` : count}
     </Sign>
   );

@@ -2,12 +2,14 @@
 import { useEffect, useRef, useState, type ReactNode } from "react";
 import { useChat } from "../components/context.tsx";
 import { ConversationView } from "../components/conversation.tsx";
+import { isTouchScreen } from "../components/hooks.ts";
 import { Icon } from "../components/icons.tsx";
 import { ConversationListView } from "../components/list.tsx";
 import { EmptyState } from "../components/parts.tsx";
 import { openRoute, useRoute } from "../components/route.ts";
 import { JoinDialog } from "../components/screens.tsx";
 import { useStatus } from "../views.ts";
+import { WithThreadButton } from "./actions.tsx";
 import { ChannelBrowser, PeopleView, TeamSearchResults } from "./deferred.ts";
 import { Bar, TeamHeader } from "./header.tsx";
 import { TeamShortcuts } from "./shortcuts.tsx";
@@ -35,28 +37,29 @@ export function TeamChat({ title, homeId, children }: TeamChatProps) {
   const view = useOpenView();
   const [query, setQuery] = useState("");
   const { state, error } = useStatus(useChat());
-  const main = useRef<HTMLElement>(null);
+  const pane = useRef<HTMLDivElement>(null);
   const sidebar = useRef<HTMLElement>(null);
   const isOpen = Boolean(id ?? view);
 
   useEffect(() => {
-    if (homeId && !location.hash && main.current!.checkVisibility())
+    if (homeId && !location.hash && pane.current!.checkVisibility())
       open(homeId, undefined, { replace: true });
   }, [homeId, open]);
 
-  // The focused element may have left the page, or be hidden now. Keyboard users continue in what shows instead.
+  // Keyboard users continue in what has opened. While they search, the focus stays in the field.
   useEffect(() => {
-    const focused = document.activeElement!;
-    if (focused === document.body || !focused.checkVisibility()) (isOpen ? main : sidebar).current!.focus();
+    if (view === "search" || (isOpen && pane.current!.contains(document.activeElement))) return;
+    const composer = isTouchScreen() ? null : pane.current!.querySelector<HTMLElement>(".carillon-input");
+    (composer ?? (isOpen ? pane : sidebar).current!).focus({ preventScroll: true });
   }, [id, view, isOpen]);
 
   return (
-    <div className="carillon carillon-team" dir={texts.dir} data-open={view ?? (id && "conversation")}>
+    <main className="carillon carillon-team" dir={texts.dir} data-open={view ?? (id && "conversation")}>
       <header>
         <h1 className="carillon-ellipsis">{title}</h1>
         <form
           role="search"
-          onSubmit={event => (event.preventDefault(), openView("search"), main.current!.focus())}
+          onSubmit={event => (event.preventDefault(), openView("search"), pane.current!.focus())}
         >
           <Icon path={PATHS.search} />
           <input
@@ -77,18 +80,20 @@ export function TeamChat({ title, homeId, children }: TeamChatProps) {
         <TeamSidebar selectedId={id} view={view} onSelect={open} onView={openView} />
         <TeamShortcuts selectedId={id} onSelect={open} />
       </nav>
-      <main ref={main} tabIndex={-1}>
+      <div ref={pane} className="carillon-team-pane" tabIndex={-1}>
         {id && (
-          <ConversationView
-            id={id}
-            around={seq}
-            onSelect={open}
-            renderHeader={timeline => <TeamHeader timeline={timeline} onSelect={open} />}
-          />
+          <WithThreadButton>
+            <ConversationView
+              id={id}
+              around={seq}
+              onSelect={open}
+              renderHeader={timeline => <TeamHeader timeline={timeline} onSelect={open} />}
+            />
+          </WithThreadButton>
         )}
         {view && <View key={view} view={view} query={query} />}
         {!isOpen && <EmptyState kind="conversations" text={texts.chooseChannel} />}
-      </main>
+      </div>
       {invitation && (
         <JoinDialog
           {...invitation}
@@ -96,7 +101,7 @@ export function TeamChat({ title, homeId, children }: TeamChatProps) {
           onClose={() => open(undefined, undefined, { replace: true })}
         />
       )}
-    </div>
+    </main>
   );
 }
 

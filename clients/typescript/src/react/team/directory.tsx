@@ -4,6 +4,7 @@ import { direct, randomId } from "../../ids.ts";
 import { createConversation, joinConversation } from "../../messenger/index.ts";
 import { Dialog } from "../components/ariakit.tsx";
 import { useChat } from "../components/context.tsx";
+import { isTouchScreen } from "../components/hooks.ts";
 import type { Closable } from "../components/overlays.tsx";
 import { Button, Field, Form, NAME_LENGTH_MAX } from "../components/screens/forms.tsx";
 import { SearchField, textOf, useAction } from "../components/screens/forms.tsx";
@@ -20,13 +21,18 @@ import { useTeamTexts } from "./texts.ts";
 const byName = <Item extends { name?: string }>(items: readonly Item[], query: string) =>
   query.trim() ? items : [...items].sort((one, other) => (one.name ?? "").localeCompare(other.name ?? ""));
 
+/** On a touch screen the keyboard would cover the list. */
+function focusField(view: HTMLElement | null) {
+  if (!isTouchScreen()) view?.querySelector("input")!.focus();
+}
+
 export function PeopleView({ onSelect }: SelectProps) {
   const chat = useChat();
   const texts = useTeamTexts();
   const [query, setQuery] = useState("");
   const people = useProfileSearch(chat, query, { all: useStatus(chat).features.includes("directory") });
   return (
-    <div className="carillon carillon-results carillon-stack" dir={texts.dir}>
+    <div ref={focusField} className="carillon carillon-results carillon-stack" dir={texts.dir}>
       <SearchField label={texts.findPeople} value={query} onChange={setQuery} />
       <List
         pages={{ ...people, items: byName(people.items, query) }}
@@ -59,7 +65,7 @@ export function ChannelBrowser({ onSelect }: SelectProps) {
   const { run, busy, feedback } = useAction();
   const join = (id: string) => run(() => joinConversation(chat, id).then(() => onSelect(id)));
   return (
-    <div className="carillon carillon-results carillon-stack" dir={texts.dir}>
+    <div ref={focusField} className="carillon carillon-results carillon-stack" dir={texts.dir}>
       <SearchField label={texts.findChannels} value={query} onChange={setQuery} />
       {feedback}
       <List pages={{ ...channels, items: byName(channels.items, query) }} empty={texts.noResults}>

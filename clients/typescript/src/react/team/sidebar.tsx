@@ -134,12 +134,14 @@ const RowContent = memo(function RowContent({ row }: { row: ConversationRow }) {
   const isPrivate = useIsPrivate(row.id);
   const title = useUnnamedTitle(row.summary.name ? undefined : row.id) ?? row.title;
   // Only what is meant for the user gets a number. Other messages make the row bold.
-  const count = userId && !row.muted ? row.unread : row.mentions;
-  const signs = [
-    [row.muted, ICONS.muted, texts.mutedSign],
-    [row.draft, ICONS.edit, texts.draft],
-    [row.unreadReplies, ICONS.thread, texts.unreadReplies(row.unreadReplies)],
-  ] as const;
+  const countsAll = userId && !row.muted;
+  const count = countsAll ? row.unread : row.mentions;
+  const sign = (path: string, label: string, count?: number) => (
+    <Sign label={label} className="carillon-team-sign">
+      <Icon path={path} />
+      {count}
+    </Sign>
+  );
   return (
     <>
       {userId ? (
@@ -150,14 +152,10 @@ const RowContent = memo(function RowContent({ row }: { row: ConversationRow }) {
       <span className="carillon-ellipsis">
         <bdi>{useDistinctName(userId, title)}</bdi>
       </span>
-      {signs
-        .filter(([isShown]) => isShown)
-        .map(([, path, label]) => (
-          <Sign key={path} label={label}>
-            <Icon path={path} />
-          </Sign>
-        ))}
-      <UnreadBadge count={count} />
+      {row.muted && sign(ICONS.muted, texts.mutedSign)}
+      {row.draft && sign(ICONS.edit, texts.draft)}
+      {row.unreadReplies > 0 && sign(ICONS.thread, texts.unreadReplies(row.unreadReplies), row.unreadReplies)}
+      <UnreadBadge count={count} label={countsAll ? undefined : texts.mentionCount(count)} />
       {isUnread(row) && !count && (
         <span className="carillon-hidden">
           {row.unread ? texts.unreadCount(row.unread) : texts.markedUnread}
