@@ -10,7 +10,8 @@ from browser import Window, element
 
 SDK = pathlib.Path(__file__).parents[2] / "typescript"
 KEY_CODES = {"Enter": 13, "Tab": 9, "Escape": 27, "End": 35, "ArrowUp": 38, "ArrowRight": 39, "ArrowDown": 40}
-SHIFT = 8
+KEY_CODES |= {"Home": 36, "k": 75}
+ALT, CTRL, SHIFT = 1, 2, 8
 CLICK_TRIES_MAX = 10
 # Records uncaught errors, and cancels clicks that miss their element.
 PREPARE = """

@@ -1,31 +1,12 @@
 """Follows docs/start/social.md."""
 
-from examples import run_example, save_picture
+from examples import FOCUSED, check_looks, run_example, save_picture, tab_to
 from page import Page, labelled, png, with_text
 from servers import wait_until
 
 SEARCH = "[type=search]"
 POST = ".carillon-post"
 BUTTONS = ".carillon-post-buttons button"
-FOCUSED = "document.activeElement.ariaLabel ?? document.activeElement.textContent.trim()"
-TAB_STOPS_MAX = 40
-
-
-def tab_to(page: Page, label: str) -> None:
-    """Presses Tab until the element with this label has the focus."""
-    for _ in range(TAB_STOPS_MAX):
-        if page.run(FOCUSED) == label:
-            return
-        page.press("Tab")
-    raise AssertionError(f"Tab does not reach {label}")
-
-
-def check_looks(page: Page) -> None:
-    for scheme, width in [("dark", 1360), ("dark", 320), ("light", 375), ("light", 1360)]:
-        page.resize(width, 760)
-        feature = {"name": "prefers-color-scheme", "value": scheme}
-        page.command("Emulation.setEmulatedMedia", features=[feature])
-        page.check_accessibility()
 
 
 def follow_like_comment_and_repost_with_keyboard(bob: Page) -> None:

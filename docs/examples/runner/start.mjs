@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { build, preview } from "vite";
 
-const { CARILLON_BIN_DIR, PAGE_PORT, PORT } = process.env;
+const { CARILLON_BIN_DIR, CARILLON_ENDPOINTS, PAGE_PORT, PORT } = process.env;
 const children = new Set();
 
 /** Ends this process after its children. */
@@ -38,5 +38,6 @@ const proxy = { "/api": `http://127.0.0.1:${PORT}` };
 await preview({ preview: { host: "127.0.0.1", port: Number(PAGE_PORT), strictPort: true, proxy } });
 // Vite exits on SIGTERM without waiting for the cluster.
 process.removeAllListeners("SIGTERM").on("SIGTERM", () => stop(0));
+console.log(`For the CLI: export PATH="$PATH:${CARILLON_BIN_DIR}" CARILLON_ENDPOINTS=${CARILLON_ENDPOINTS}`);
 console.log(`The console is at http://127.0.0.1:${Number(PAGE_PORT) + 301}/. Ctrl-C stops everything.`);
 console.log(`Open http://127.0.0.1:${PAGE_PORT}/`);
