@@ -1,5 +1,4 @@
-// What the components show of a group beyond its row: a title if it has no name, its announcement, and
-// whether it is private.
+// What the components show of a group beyond its row: a title if it has no name, and its announcement.
 import type { Chat } from "../../api.ts";
 import { deviceOf } from "../../internals.ts";
 import { remote, type RemoteView } from "../../messenger/remote.ts";
@@ -76,12 +75,3 @@ const openAnnouncement = (chat: Chat, id: string) =>
   });
 
 export const useAnnouncement = (id: string) => useFact(id, "announcement", openAnnouncement);
-
-const openIsPrivate = (chat: Chat, id: string) =>
-  openFact(chat, id, "private", async () => {
-    const { conversation } = await chat.call("GetConversation", { conversation_id: id });
-    return conversation?.join_rule !== "JOIN_RULE_PUBLIC";
-  });
-
-/** Whether users cannot join a group by themselves. It is unset until it is known. */
-export const useIsPrivate = (id: string | undefined) => useFact(id, "private", openIsPrivate);

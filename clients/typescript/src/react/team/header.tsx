@@ -36,14 +36,14 @@ export interface TeamHeaderProps {
 }
 
 /** The name of a channel or a person, with the buttons for the pinned messages and the details. */
-export function TeamHeader({ timeline: { id, row, preview }, onSelect }: TeamHeaderProps) {
+export function TeamHeader({ timeline: { id, row, preview, error }, onSelect }: TeamHeaderProps) {
   const chat = useChat();
   const texts = useTeamTexts();
   const userId = otherUser(id, chat.user);
   const profile = useProfile(chat, userId);
   const group = useConversation(chat, row && !userId ? id : undefined).value ?? preview;
   const name = profile?.name || userId || row?.summary.name || group?.name;
-  const title = useUnnamedTitle(group && !name ? id : undefined) ?? name ?? texts.channels;
+  const title = useUnnamedTitle(group && !name ? id : undefined) ?? name ?? (error ? id : texts.loading);
   const [dialog, setDialog] = useState<"details" | "pins">();
   const close = () => setDialog(undefined);
   return (
@@ -51,7 +51,7 @@ export function TeamHeader({ timeline: { id, row, preview }, onSelect }: TeamHea
       {userId ? (
         <PersonSymbol userId={userId} name={title} picture={profile?.avatar_url} />
       ) : (
-        <ChannelSymbol isPrivate={group && group.join_rule !== "JOIN_RULE_PUBLIC"} />
+        <ChannelSymbol joinRule={group?.join_rule ?? row?.summary.join_rule} />
       )}
       <h2 className="carillon-ellipsis">
         <bdi>{useDistinctName(userId, title)}</bdi>

@@ -7,7 +7,6 @@ import { Dialog } from "../components/ariakit.tsx";
 import { Avatar } from "../components/avatar.tsx";
 import { UnreadBadge } from "../components/badges.tsx";
 import { useChat } from "../components/context.tsx";
-import { useIsPrivate } from "../components/group.ts";
 import { useDistinctName } from "../components/names.ts";
 import type { Closable } from "../components/overlays.tsx";
 import { QUERY_LENGTH_MAX, Section } from "../components/screens/forms.tsx";
@@ -68,8 +67,11 @@ function useMatches(typed: string, count: number) {
 }
 
 function MatchSymbol({ name, userId, picture, row }: Match) {
-  const isPrivate = useIsPrivate(row?.id);
-  return userId ? <Avatar {...{ name, userId, picture }} /> : <ChannelSymbol isPrivate={isPrivate} />;
+  return userId ? (
+    <Avatar {...{ name, userId, picture }} />
+  ) : (
+    <ChannelSymbol joinRule={row?.summary.join_rule} />
+  );
 }
 
 export function TeamSearchResults({

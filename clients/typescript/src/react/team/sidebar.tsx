@@ -4,7 +4,7 @@ import type { ConversationRow } from "../../api.ts";
 import { parentOf } from "../../ids.ts";
 import { UnreadBadge } from "../components/badges.tsx";
 import { useChat } from "../components/context.tsx";
-import { useIsPrivate, useUnnamedTitle } from "../components/group.ts";
+import { useUnnamedTitle } from "../components/group.ts";
 import { Icon, IconButton, ICONS, Sign } from "../components/icons.tsx";
 import { useDistinctName } from "../components/names.ts";
 import { InvitationList } from "../components/screens.tsx";
@@ -131,7 +131,6 @@ function Section({ title, rows, openId, onSelect, children }: SectionProps) {
 const RowContent = memo(function RowContent({ row }: { row: ConversationRow }) {
   const texts = useTeamTexts();
   const userId = isDirect(row) ? row.summary.other_user?.user_id : undefined;
-  const isPrivate = useIsPrivate(row.id);
   const title = useUnnamedTitle(row.summary.name ? undefined : row.id) ?? row.title;
   // Only what is meant for the user gets a number. Other messages make the row bold.
   const countsAll = userId && !row.muted;
@@ -147,7 +146,7 @@ const RowContent = memo(function RowContent({ row }: { row: ConversationRow }) {
       {userId ? (
         <PersonSymbol userId={userId} name={title} picture={row.picture} />
       ) : (
-        <ChannelSymbol isPrivate={isPrivate} />
+        <ChannelSymbol joinRule={row.summary.join_rule} />
       )}
       <span className="carillon-ellipsis">
         <bdi>{useDistinctName(userId, title)}</bdi>

@@ -1,4 +1,5 @@
 // The signs in front of the names of channels and people.
+import type { JoinRule } from "../../contract.ts";
 import { Avatar } from "../components/avatar.tsx";
 import { useChat } from "../components/context.tsx";
 import { Icon, ICONS, Sign } from "../components/icons.tsx";
@@ -14,8 +15,9 @@ export const PATHS = {
 };
 
 /** `#`, or a lock for a channel that users cannot join by themselves. */
-export function ChannelSymbol({ isPrivate }: { isPrivate?: boolean }) {
+export function ChannelSymbol({ joinRule = "JOIN_RULE_PUBLIC" }: { joinRule?: JoinRule }) {
   const label = useTeamTexts().privateChannel;
+  const isPrivate = joinRule !== "JOIN_RULE_PUBLIC";
   const icon = <Icon path={isPrivate ? ICONS.lock : PATHS.hash} />;
   const className = "carillon-team-symbol";
   return isPrivate ? (
