@@ -1,5 +1,5 @@
 // The whole team chat. The page's address names what is open, so links, a reload and Back work.
-import { useEffect, useRef, useState, type ReactNode } from "react";
+import { useEffect, useRef, useState, type ReactNode, type SyntheticEvent } from "react";
 import { useChat } from "../components/context.tsx";
 import { ConversationView } from "../components/conversation.tsx";
 import { isTouchScreen } from "../components/hooks.ts";
@@ -48,19 +48,29 @@ export function TeamChat({ title, homeId, children }: TeamChatProps) {
 
   // Keyboard users continue in what has opened. While they search, the focus stays in the field.
   useEffect(() => {
-    if (view === "search" || (isOpen && pane.current!.contains(document.activeElement))) return;
+    const focused = document.activeElement!;
+    if (view === "search" ? focused.closest("[role=search]") : isOpen && pane.current!.contains(focused))
+      return;
     const composer = isTouchScreen() ? null : pane.current!.querySelector<HTMLElement>(".carillon-input");
     (composer ?? (isOpen ? pane : sidebar).current!).focus({ preventScroll: true });
   }, [id, view, isOpen]);
+
+  function search(text: string) {
+    setQuery(text);
+    if (view !== "search") openView("search");
+  }
+
+  function goToResults(event: SyntheticEvent) {
+    event.preventDefault();
+    search(query);
+    pane.current!.focus();
+  }
 
   return (
     <main className="carillon carillon-team" dir={texts.dir} data-open={view ?? (id && "conversation")}>
       <header>
         <h1 className="carillon-ellipsis">{title}</h1>
-        <form
-          role="search"
-          onSubmit={event => (event.preventDefault(), openView("search"), pane.current!.focus())}
-        >
+        <form role="search" onSubmit={goToResults}>
           <Icon path={PATHS.search} />
           <input
             type="search"
@@ -68,7 +78,7 @@ export function TeamChat({ title, homeId, children }: TeamChatProps) {
             aria-label={texts.searchAll}
             placeholder={texts.searchAll}
             value={query}
-            onChange={({ target }) => (setQuery(target.value), openView("search"))}
+            onChange={event => search(event.target.value)}
           />
         </form>
         <div>{children}</div>
