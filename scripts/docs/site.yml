@@ -12,6 +12,7 @@ nav:
       - start/assistant.md
       - start/live-room.md
       - start/social.md
+      - start/team.md
       - start/marketplace.md
       - start/notifications.md
   - Chat:
@@ -59,6 +60,7 @@ nav:
       - sdks/react.md
       - sdks/nextjs.md
       - sdks/react-dialogs.md
+      - sdks/react-team.md
       - sdks/kotlin.md
       - sdks/swift.md
       - sdks/python.md

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from browser import element
-from page import SDK, png
+from page import ALT, SDK, SHIFT, png
 from servers import serve, wait_until
 
 DOCS = SDK.parents[1] / "docs"
@@ -121,6 +121,24 @@ LAYOUTS = """
       </ChatProvider>
     ) : <ChatProvider chat={chat} texts={ARABIC} parts={{ Post }}><Feed /></ChatProvider>);
 """
+# The team chat in Arabic.
+TEAM = """
+    import { ARABIC } from "@carillon/client/react/ar";
+    import { ChatProvider } from "@carillon/client/react/components";
+    import { TeamChat } from "@carillon/client/react/team";
+    import "@carillon/client/react/styles.css";
+    import "@carillon/client/react/team.css";
+    import { StrictMode } from "react";
+    import { createRoot } from "react-dom/client";
+    const user = location.search.slice(1);
+    createRoot(document.getElementById("root")!).render(
+      <StrictMode>
+        <ChatProvider endpoints={["http://127.0.0.1:7801"]} user={user} texts={ARABIC} layout="flat">
+          <div style={{ position: "fixed", inset: 0 }}><TeamChat title="Acme" /></div>
+        </ChatProvider>
+      </StrictMode>,
+    );
+"""
 TUTORIAL_LINES_MAX = 99
 # The options of Vite's template for React with TypeScript.
 COMPILER_OPTIONS = {
@@ -199,7 +217,8 @@ def test_two_people_chat_in_tutorial_app(site, projects, alice, bob, visit, tmp_
 
 
 def test_react_page_compiles_and_its_first_app_works(site, projects, alice, bob, visit):
-    first, *others = blocks("sdks/react.md", "tsx") + blocks("sdks/react-dialogs.md", "tsx")
+    pages = ["react", "react-dialogs", "react-team"]
+    first, *others = [block for page in pages for block in blocks(f"sdks/{page}.md", "tsx")]
     files = {"main.tsx": first.replace('"alice"', f'"{alice.id}"')}
     files |= {f"part-{number}.tsx": block for number, block in enumerate(others)}
     bob.say(f"@{alice.id}", "Lunch?")
@@ -300,6 +319,28 @@ def test_flat_layout_starts_all_messages_at_one_side_with_their_senders(layouts_
         sides = "[...document.querySelectorAll('.carillon-text')].map(one => one.getBoundingClientRect().x)"
         assert len(set(page.run(sides))) == 1
         page.check_accessibility()
+
+
+def test_team_sidebar_is_bounded_and_reaches_old_unread_row(site, projects, alice, bob, visit):
+    muted = bob.create_group("Alerts", alice)
+    alice.call(
+        "UpdateConversationState", conversation_id=muted, notifications={"level": "NOTIFICATION_LEVEL_NONE"}
+    )
+    bob.say(muted, "Disk full")
+    bob.say(f"@{alice.id}", "Lunch?")
+    alice.say_many((f"@{alice.id}-customer-{number}", "Hello") for number in range(1_000))
+    with serve(build(projects / "team", {"main.tsx": TEAM}, site.nodes[0].web)) as url:
+        page = visit(f"{url}?{alice.id}")
+        directs = "document.querySelectorAll('nav .carillon-avatar').length"
+        page.shows("nav:dir(rtl) [data-unread=true] bdi", "Bob")
+        page.shows("[data-muted=true] bdi", "Alerts")
+        page.wait_for(directs, 30)
+        page.check_accessibility()
+        page.run("document.querySelector('.carillon-team-sidebar').scrollTo(0, 1e6)")
+        page.click(".carillon-team-row", "عرض المزيد")
+        page.wait_for(directs, 60)
+        page.press("ArrowDown", modifiers=ALT | SHIFT)
+        page.sees(".carillon-message", "Lunch?")
 
 
 def test_web_chat_compiles_as_a_copy_in_a_vite_project(projects):
