@@ -341,6 +341,7 @@ def test_team_sidebar_is_bounded_and_reaches_old_unread_row(site, projects, alic
         page.wait_for(directs, 60)
         page.press("ArrowDown", modifiers=ALT | SHIFT)
         page.sees(".carillon-message", "Lunch?")
+        page.sees("nav [aria-current=true]", "Bob")
 
 
 def test_web_chat_compiles_as_a_copy_in_a_vite_project(projects):

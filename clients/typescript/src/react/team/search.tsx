@@ -149,7 +149,7 @@ function Option({ match, onClick }: { match: Match; onClick(): void }) {
     >
       <MatchSymbol {...match} />
       <span className="carillon-ellipsis">
-        <bdi>{useDistinctName(userId, name)}</bdi>
+        <bdi className="carillon-ellipsis">{useDistinctName(userId, name)}</bdi>
       </span>
       <UnreadBadge count={row?.unread ?? 0} muted={row?.muted} />
     </Ariakit.ComboboxItem>

@@ -84,6 +84,9 @@ function moveFocus(event: KeyboardEvent<HTMLElement>) {
   rows[next]?.focus();
 }
 
+/** A shortcut or a link may open a row that is off the screen. */
+const reveal = (row: HTMLElement | null) => void row?.scrollIntoView({ block: "nearest" });
+
 interface SectionProps extends Pick<TeamSidebarProps, "onSelect"> {
   title: string;
   rows: readonly ConversationRow[];
@@ -106,6 +109,7 @@ function Section({ title, rows, openId, onSelect, children }: SectionProps) {
       {shown.map(row => (
         <button
           key={row.id}
+          ref={row.id === openId ? reveal : undefined}
           type="button"
           className="carillon-team-row"
           tabIndex={row === tabStop ? 0 : -1}
@@ -149,7 +153,7 @@ const RowContent = memo(function RowContent({ row }: { row: ConversationRow }) {
         <ChannelSymbol joinRule={row.summary.join_rule} />
       )}
       <span className="carillon-ellipsis">
-        <bdi>{useDistinctName(userId, title)}</bdi>
+        <bdi className="carillon-ellipsis">{useDistinctName(userId, title)}</bdi>
       </span>
       {row.muted && sign(ICONS.muted, texts.mutedSign)}
       {row.draft && sign(ICONS.edit, texts.draft)}
