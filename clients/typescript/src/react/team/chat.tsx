@@ -82,9 +82,8 @@ export function TeamChat({ title, homeId, children }: TeamChatProps) {
           />
         </form>
         <div>{children}</div>
-        {(state === "offline" || error) && (
-          <p role="alert">{error?.reason ? texts.error(error) : texts.offline}</p>
-        )}
+        {state === "offline" && <p role="alert">{texts.offline}</p>}
+        {state === "closed" && error && <p role="alert">{texts.error(error)}</p>}
       </header>
       <nav ref={sidebar} tabIndex={-1} aria-label={texts.conversations}>
         <TeamSidebar selectedId={id} view={view} onSelect={open} onView={openView} />

@@ -55,23 +55,27 @@ export function TeamSidebar({ selectedId, view, onSelect, onView }: TeamSidebarP
     </button>
   );
 
+  // The dialog is outside of the sidebar's element, which a narrower window may hide.
   return (
-    <div className="carillon carillon-team-sidebar" dir={texts.dir} onKeyDown={moveFocus}>
-      {entry("threads", ICONS.thread, texts.threads, sum(threads.filter(isUnread).map(row => row.unread)))}
-      {entry("mentions", ICONS.mention, texts.mentions, mentions)}
-      {entry("people", PATHS.people, texts.people)}
-      {entry("channels", PATHS.browse, texts.browseChannels)}
-      {useInvitations(chat).items.length > 0 && <InvitationList onSelect={onSelect} />}
-      <Section {...section} title={texts.channels} rows={channels}>
-        {mayCreate && (
-          <IconButton path={ICONS.attach} label={texts.newChannel} onClick={() => setCreating(true)} />
-        )}
-      </Section>
-      <Section {...section} title={texts.directMessages} rows={directs}>
-        <IconButton path={ICONS.attach} label={texts.newDirectMessage} onClick={() => onView("people")} />
-      </Section>
+    <>
+      {" "}
+      <div className="carillon carillon-team-sidebar" dir={texts.dir} onKeyDown={moveFocus}>
+        {entry("threads", ICONS.thread, texts.threads, sum(threads.filter(isUnread).map(row => row.unread)))}
+        {entry("mentions", ICONS.mention, texts.mentions, mentions)}
+        {entry("people", PATHS.people, texts.people)}
+        {entry("channels", PATHS.browse, texts.browseChannels)}
+        {useInvitations(chat).items.length > 0 && <InvitationList onSelect={onSelect} />}
+        <Section {...section} title={texts.channels} rows={channels}>
+          {mayCreate && (
+            <IconButton path={ICONS.attach} label={texts.newChannel} onClick={() => setCreating(true)} />
+          )}
+        </Section>
+        <Section {...section} title={texts.directMessages} rows={directs}>
+          <IconButton path={ICONS.attach} label={texts.newDirectMessage} onClick={() => onView("people")} />
+        </Section>
+      </div>
       {isCreating && <NewChannelDialog onSelect={onSelect} onClose={() => setCreating(false)} />}
-    </div>
+    </>
   );
 }
 
