@@ -6,7 +6,7 @@ help:
 	@echo 'make run    start a three-node cluster on this machine, with a demo chat; OPTIMIZE=1 builds faster nodes'
 	@echo 'make run-kubernetes    the same on Kubernetes: kind, k3d, minikube, or a test bed on this machine'
 	@echo 'make clean-kubernetes  remove what make run-kubernetes made'
-	@echo 'make example NAME=live-room  run an example app: assistant, marketplace, live-room or social'
+	@echo 'make example NAME=live-room  run an example app: assistant, marketplace, live-room, social or team'
 	@echo 'make build  build all programs and tests'
 	@echo 'make test   test the rules, the contract and the main promises; TESTS=thread selects by name'
 	@echo 'make test-all  run all tests that need no Kubernetes, optimized; SUITE=simulations for the longest,'

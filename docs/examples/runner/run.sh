@@ -7,7 +7,7 @@ root=$(cd "$here/../../.." && pwd)
 . "$root/scripts/environment.sh"
 name=${1:-}
 if [ ! -f "$here/../$name/server.ts" ]; then
-    echo "error: no example app has the name '$name'; use assistant, marketplace, live-room or social" >&2
+    echo "error: no example app has the name '$name'; use assistant, marketplace, live-room, social or team" >&2
     exit 2
 fi
 PATH=$("$root/scripts/build/node.sh"):$PATH
