@@ -44,16 +44,18 @@ export function TeamShortcuts({ selectedId, onSelect }: Pick<TeamSidebarProps, "
   });
 
   return (
-    <div className="carillon-team-shortcuts">
-      <button type="button" className="carillon-team-row" onClick={() => setSwitching(true)}>
-        <span className="carillon-ellipsis">{texts.switchTo}</span>
-        <kbd dir="ltr">{isApple() ? "⌘ K" : "Ctrl K"}</kbd>
-      </button>
-      <button type="button" className="carillon-team-row" onClick={() => goToUnread(1)}>
-        <span className="carillon-ellipsis">{texts.nextUnread}</span>
-        <kbd dir="ltr">{isApple() ? "⌥ ⇧ ↓" : "Alt Shift ↓"}</kbd>
-      </button>
+    <>
+      <div className="carillon carillon-team-shortcuts" dir={texts.dir}>
+        <button type="button" className="carillon-team-row" onClick={() => setSwitching(true)}>
+          <span className="carillon-ellipsis">{texts.switchTo}</span>
+          <kbd dir="ltr">{isApple() ? "⌘ K" : "Ctrl K"}</kbd>
+        </button>
+        <button type="button" className="carillon-team-row" onClick={() => goToUnread(1)}>
+          <span className="carillon-ellipsis">{texts.nextUnread}</span>
+          <kbd dir="ltr">{isApple() ? "⌥ ⇧ ↓" : "Alt Shift ↓"}</kbd>
+        </button>
+      </div>
       {isSwitching && <QuickSwitcher onSelect={onSelect} onClose={() => setSwitching(false)} />}
-    </div>
+    </>
   );
 }
