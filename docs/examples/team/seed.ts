@@ -44,7 +44,7 @@ const thread = `thread:${plan},acme.general`;
 await say(bob, thread, "The database migration is done. It took four minutes on staging.");
 await say(dev, thread, "Both app stores have approved the build.");
 await say(carla, thread, "The screenshots for the release notes follow after lunch.");
-const news = await say(carla, "acme.general", "The new onboarding is live. Sign-up now has three steps, not seven.");
+const news = await say(carla, "acme.general", "The new sign-up is live. It has three steps, not seven.");
 for (const user of [ann, bob, dev, mia]) {
   await client.asUser(user).addReaction({ conversationId: "acme.general", seq: news, reaction: "🎉" });
 }

@@ -14,7 +14,7 @@ export const PATHS = {
   search: "M11 4a7 7 0 1 0 0 14 7 7 0 0 0 0-14M16 16l5 5",
 };
 
-/** `#`, or a lock for a channel that users cannot join by themselves. */
+/** `#`, or a lock for a channel that is not public. */
 export function ChannelSymbol({ joinRule = "JOIN_RULE_PUBLIC" }: { joinRule?: JoinRule }) {
   const label = useTeamTexts().privateChannel;
   const isPrivate = joinRule !== "JOIN_RULE_PUBLIC";
