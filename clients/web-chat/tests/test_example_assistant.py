@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from examples import run_example, save_picture
+from examples import check_looks, run_example, save_picture
 
 WAIT_S = 60
 ANSWERS = ".carillon-message[data-own=false]"
@@ -66,8 +66,8 @@ def test_assistant_streams_its_answer_and_stops(visit, model):
         for character in TEXT:
             answer.write(character)
         page.sees(f"{ANSWERS} li", "Pour the water, and")
-        page.check_accessibility()
         save_picture(page, "assistant")
+        check_looks(page)
 
         page.load()
         page.sees("[data-partial=streaming] td", "95 °C")

@@ -1,6 +1,6 @@
 """Follows docs/start/live-room.md."""
 
-from examples import run_example, save_picture
+from examples import check_looks, run_example, save_picture
 
 # The highest number of the crowd's messages that the page has rendered.
 NEWEST = r"Math.max(...[...document.body.innerText.matchAll(/\((\d+)\)/g)].map(found => found[1]))"
@@ -14,6 +14,7 @@ def test_page_follows_the_crowd_and_the_host_calms_it(visit):
         alice.send("One more, Reds!")
         alice.sees(".carillon-message[data-delivery=sent]", "One more, Reds!")
         save_picture(alice, "live-room")
+        check_looks(alice)
 
         # The chat loses height, and its messages wrap.
         host.resize(340, 600)

@@ -6,7 +6,7 @@ import urllib.request
 
 import pytest
 
-from examples import run_example, save_picture
+from examples import check_looks, run_example, save_picture
 from page import labelled, with_text
 
 
@@ -35,6 +35,7 @@ def test_buyer_and_seller_chat_about_an_order_that_only_the_shop_changes(visit):
         bob.sees(".carillon-message", "on its way")
         bob.wait_for("document.querySelector('.order button').textContent", "Chat")
         save_picture(bob, "marketplace")
+        check_looks(bob)
 
         # A reply in a thread counts for its order.
         bob.act("packing it", "Reply in thread")

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
-# The part of an id before the first dot is its tenant. Colleagues can find and list each other.
+# The part of an id before the first dot is its tenant. Colleagues can find, list and add each other.
 export CARILLON_NODE__CLUSTER__TENANT_SEPARATOR=.
-export CARILLON_NODE__CLIENTS__SEARCHABLE=true
+export CARILLON_NODE__CLIENTS__SEARCHABLE=true CARILLON_NODE__CLIENTS__CAN_ADD=everyone
 
 # A new secret for each run. server.ts signs tokens with it, and the node verifies them.
 TOKEN_SECRET=$(node --print 'crypto.randomBytes(32).toString("base64url")')

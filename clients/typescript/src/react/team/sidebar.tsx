@@ -58,7 +58,6 @@ export function TeamSidebar({ selectedId, view, onSelect, onView }: TeamSidebarP
   // The dialog is outside of the sidebar's element, which a narrower window may hide.
   return (
     <>
-      {" "}
       <div className="carillon carillon-team-sidebar" dir={texts.dir} onKeyDown={moveFocus}>
         {entry("threads", ICONS.thread, texts.threads, sum(threads.filter(isUnread).map(row => row.unread)))}
         {entry("mentions", ICONS.mention, texts.mentions, mentions)}
