@@ -5,7 +5,7 @@ import type { Chat, ChatOptions, Limits } from "./api.ts";
 import { areEndpoints } from "./connection/wire.ts";
 import { Device } from "./device.ts";
 import { CarillonError } from "./errors.ts";
-import { direct, threadId, threadRoot } from "./ids.ts";
+import { direct, GROUP, threadId, threadRoot } from "./ids.ts";
 import { indexedDbStore } from "./store/indexeddb.ts";
 import { enqueue } from "./store/outbox.ts";
 import { ListView } from "./views/list.ts";
@@ -24,7 +24,6 @@ const DEFAULT_LIMITS: Limits = {
  * A user's id has printable ASCII without spaces, commas and slashes.
  */
 const USER = "(?:(?![,/])[!-~]){1,128}";
-const GROUP = "[\\w.-]{1,64}";
 const USER_ID = new RegExp(`^${USER}$`);
 const CONVERSATION_ID = new RegExp(`^(${GROUP}|(direct|support):${USER},${USER}|(broadcast|posts):${USER})$`);
 /** The conversations that can have threads. */

@@ -1,3 +1,6 @@
+/** The form of a group's id, as a part of a regular expression. */
+export const GROUP = "[\\w.-]{1,64}";
+
 /** 32 random hex digits. */
 export const randomId = () =>
   Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, "0")).join("");

@@ -185,10 +185,15 @@ def test_keyboard_switches_goes_to_unread_and_creates_channel(sign_in):
     ann.write("Half a thought")
     switch_to(ann, "#supp", "support")
     ann.shows(f"{ENTRY}:has({labelled('Draft:')}) bdi", "Dev Patel")
+    ann.wait_for(FOCUSED, "Join")
 
     tab_to(ann, "Create a channel")
     ann.press("Enter")
     ann.wait_for("document.activeElement.name", "name")
+    ann.write("Design")
+    ann.press("Enter")
+    ann.wait_for("document.activeElement.validationMessage", "A channel with this name exists.")
+    ann.run("document.activeElement.select()")
     ann.write("launch")
     check_looks(ann)
     ann.press("Enter")
@@ -210,6 +215,38 @@ def test_keyboard_switches_goes_to_unread_and_creates_channel(sign_in):
     ann.shows(RESULTS, "random")
     ann.press("Enter", "Tab", "Enter")
     ann.shows(TITLE, "random")
+
+
+def test_quick_keys_and_invalid_links_harm_no_channel(sign_in):
+    ann = sign_in("Ann Lee")
+    ann.wait_for(FOCUSED, "Message")
+    ann.command("Network.enable")
+    slow = {"offline": False, "latency": 400, "downloadThroughput": -1, "uploadThroughput": -1}
+    ann.command("Network.emulateNetworkConditions", **slow)
+    # Ann types directly after Ctrl+K, and directly after Enter.
+    for number, name in enumerate(["hiring", "random", "general"] * 2):
+        ann.press("k", modifiers=CTRL)
+        ann.write(name)
+        ann.sees(f"{OPTION}[data-active-item]", name)
+        ann.press("Enter")
+        ann.write(f"Note {number} for {name}")
+        ann.press("Enter")
+        ann.shows(TITLE, name)
+        ann.sees(f"{MESSAGE}[data-delivery=sent]", f"Note {number} for {name}")
+    # Only the cluster knows this channel, and Enter comes before its answer.
+    ann.press("k", modifiers=CTRL)
+    ann.write("support")
+    ann.press("Enter")
+    ann.shows(TITLE, "support")
+
+    for fragment in [
+        "conversation=@&seq=1",
+        "conversation=a%20b",
+        "conversation=thread:2,@",
+        "join=a%20b&code=c",
+    ]:
+        ann.run(f"location.hash = '{fragment}'")
+        ann.sees(".carillon-team-pane .carillon-empty", "Choose a channel" if "join" in fragment else "")
 
 
 def test_sidebar_and_channel_take_turns_on_phone(app, sign_in):
@@ -237,7 +274,7 @@ def check_node_verifies_tokens(app: Example) -> None:
     assert post(app, "ListConversations", forged).status_code == requests.codes.unauthorized
 
 
-def test_tenants_are_apart_and_commands_limit_measure_and_remove_one(app, sign_in):
+def test_tenants_are_apart_and_commands_limit_measure_and_remove_one(app, sign_in, tmp_path):
     check_node_verifies_tokens(app)
     ann, eve = sign_in("Ann Lee"), sign_in("Eve Martin")
     eve.sees(MESSAGE, "Initech")
@@ -256,7 +293,8 @@ def test_tenants_are_apart_and_commands_limit_measure_and_remove_one(app, sign_i
     def run(command: str) -> dict:
         return json.loads(subprocess.check_output(["bash", "-c", app.cli_setup + command]))["tenant"]
 
-    budget, usage, suspend, erase = re.findall(r"\$ (carillon .*)", (DOCS / "start/team.md").read_text())
+    guide = (DOCS / "start/team.md").read_text()
+    budget, usage, suspend, export, erase = re.findall(r"\$ (carillon .*)", guide)
     assert run(budget)["effective_budgets"]["sends_per_s"] == 50
     wait_until(lambda: run(usage)["usage"].get("streams") == 1, "Eve's connection in the usage")
     run(suspend)
@@ -264,7 +302,14 @@ def test_tenants_are_apart_and_commands_limit_measure_and_remove_one(app, sign_i
     eve.load()
     eve.sees("header [role=alert]", "Your account is suspended")
     check_looks(eve)
+    subprocess.run(["bash", "-c", app.cli_setup + export], cwd=tmp_path, check=True)
+    exported = (tmp_path / "globex.jsonl").read_text()
+    assert "Initech" in exported and "acme" not in exported
     run(erase)
     wait_until(lambda: run(usage)["erasure"]["state"] == "ERASURE_STATE_HIDDEN", "the erasure")
+    eve.click(".account")
+    eve.click(".sign-in button", "Eve Martin")
+    eve.sees("header [role=alert]")
+    assert eve.count(MESSAGE) == 0
     ann.send("Still here")
     ann.sees(f"{MESSAGE}[data-delivery=sent]", "Still here")

@@ -1,4 +1,5 @@
-import { openChat } from "@carillon/client";
+import { openChat, type Chat } from "@carillon/client";
+import { signOut } from "@carillon/client/messenger";
 import { useConversations } from "@carillon/client/react";
 import { Avatar, ChatProvider, openRoute, useChat, type Texts } from "@carillon/client/react/components";
 import { TeamChat } from "@carillon/client/react/team";
@@ -20,7 +21,9 @@ function signIn(userId: string) {
   location.reload();
 }
 
-function signOut() {
+// The next person at this browser must not find the stored messages.
+async function leave(chat: Chat) {
+  await signOut(chat);
   sessionStorage.removeItem("user");
   location.assign("/");
 }
@@ -51,9 +54,10 @@ function SignIn() {
 
 /** The button at the end of the top bar. It also puts the number of unread messages into the tab's title. */
 function Account({ id, name }: { id: string; name: string }) {
-  const { badge } = useConversations(useChat());
+  const chat = useChat();
+  const { badge } = useConversations(chat);
   return (
-    <button className="account" title={name} onClick={signOut}>
+    <button className="account" title={name} onClick={() => leave(chat)}>
       <title>{badge ? `(${badge}) ${name}` : name}</title>
       Sign out <Avatar name={name} userId={id} />
     </button>

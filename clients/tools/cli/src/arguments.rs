@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use carillon_auth::api_keys::DEVELOPMENT_SECRET;
 use carillon_client::Credentials;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
@@ -137,6 +138,22 @@ impl Cluster {
     /// Whether the options contain credentials, which development clusters do not need.
     pub fn is_secured(&self) -> bool {
         self.ca.is_some() || self.certificate.is_some() || self.token_file.is_some()
+    }
+
+    /// The same cluster for work that needs an API key. A cluster on this machine without
+    /// credentials is in development mode, and gets the key of that mode.
+    #[must_use]
+    pub fn for_backend(&self) -> Self {
+        let is_local = |endpoint: &String| {
+            let address = endpoint.parse::<std::net::SocketAddr>();
+            endpoint.starts_with("localhost:") || address.is_ok_and(|at| at.ip().is_loopback())
+        };
+        let mut cluster = self.clone();
+        if !self.is_secured() && self.endpoints.iter().all(is_local) {
+            let key = Credentials::default().loopback().token(DEVELOPMENT_SECRET);
+            cluster.found.get_or_insert(self.with_reason(key));
+        }
+        cluster
     }
 
     pub fn credentials(&self) -> anyhow::Result<Credentials> {

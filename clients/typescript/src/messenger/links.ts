@@ -1,4 +1,5 @@
 // Links to the app's page. Their data is in the fragment, which no server sees.
+import { GROUP } from "../ids.ts";
 
 const withFields = (pageUrl: string, fields: Record<string, string>) =>
   `${pageUrl.replace(/#.*/s, "")}#${new URLSearchParams(fields)}`;
@@ -13,7 +14,7 @@ export const inviteLink = (pageUrl: string, id: string, code: string) =>
 export function parseInviteLink(url: string) {
   const fields = fieldsOf(url);
   const [id, inviteCode] = [fields.get("join"), fields.get("code")];
-  return id && inviteCode ? { id, inviteCode } : undefined;
+  return id && inviteCode && new RegExp(`^${GROUP}$`).test(id) ? { id, inviteCode } : undefined;
 }
 
 /** A link to a page that opens a conversation or a thread, and with `seq` one of its messages. It gives no access. */

@@ -30,12 +30,23 @@ export const withoutMentions = (content: Content): Content => ({
   mentions_all: undefined,
 });
 
-export function AlsoSendCheckbox({ isOffered, name, root, setChecked }: AlsoSend) {
+export function AlsoSendCheckbox({
+  isOffered,
+  name,
+  root,
+  setChecked,
+  onEnter,
+}: AlsoSend & { onEnter(): void }) {
   const { texts } = useEnvironment();
   if (!isOffered) return null;
   return (
     <label className="carillon-option carillon-also-send">
-      <input type="checkbox" checked={Boolean(root)} onChange={event => setChecked(event.target.checked)} />
+      <input
+        onKeyDown={({ key }) => key === "Enter" && onEnter()}
+        type="checkbox"
+        checked={Boolean(root)}
+        onChange={event => setChecked(event.target.checked)}
+      />
       <span className="carillon-ellipsis">{name ? texts.alsoSendTo(name) : texts.alsoSend}</span>
     </label>
   );

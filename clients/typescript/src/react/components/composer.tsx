@@ -137,7 +137,7 @@ function Editor(props: EditorProps) {
           onClick={submit}
         />
       </div>
-      <AlsoSendCheckbox {...editor.message.alsoSend} />
+      <AlsoSendCheckbox {...editor.message.alsoSend} onEnter={submit} />
       {dialog === "schedule" && <ScheduleDialog onSchedule={schedule} onClose={() => setDialog(undefined)} />}
       {dialog === "scheduled" && <ScheduledDialog id={id} onClose={() => setDialog(undefined)} />}
     </>

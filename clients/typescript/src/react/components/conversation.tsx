@@ -39,10 +39,23 @@ export interface ConversationViewProps {
  * preview. Fills its parent's height.
  */
 export function ConversationView(props: ConversationViewProps) {
-  const { chat } = useEnvironment();
+  const { chat, texts } = useEnvironment();
 
   // The timeline has the full id, also for a short form such as `@bob`.
-  const id = useMemo(() => chat.timeline(props.id).id, [chat, props.id]);
+  const id = useMemo(() => {
+    try {
+      return chat.timeline(props.id).id;
+    } catch (error) {
+      // The id may come from a link that another user has written.
+      return error as Error;
+    }
+  }, [chat, props.id]);
+  if (id instanceof Error)
+    return (
+      <p className="carillon carillon-empty" role="alert" dir={texts.dir}>
+        {texts.error(id)}
+      </p>
+    );
   // The key is the parent, so that opening a thread keeps the parent's scroll position and composer.
   return <WithThread key={parentOf(id)} {...props} id={id} />;
 }

@@ -37,13 +37,22 @@ export function openRoute(id?: string, seq?: number, { replace = false } = {}) {
   announceJump(id, seq);
   // A relative address would follow the page's `<base>`.
   const url = id ? conversationLink(location.href, id, seq) : new URL("#", location.href);
+  setAddress(url, replace);
+}
+
+const addressListeners = new Set<() => void>();
+
+/** Changes the fragment, and renders at once. The next key may come before the event `hashchange`. */
+export function setAddress(url: string | URL, replace = false) {
   if (replace) location.replace(url);
   else location.assign(url);
+  for (const listener of addressListeners) listener();
 }
 
 function subscribe(listener: () => void) {
   addEventListener("hashchange", listener);
-  return () => removeEventListener("hashchange", listener);
+  addressListeners.add(listener);
+  return () => (removeEventListener("hashchange", listener), void addressListeners.delete(listener));
 }
 
 /** Returns the fragment of the page's address. It is empty on a server. */

@@ -1,4 +1,5 @@
-// The parts that need Ariakit or the lists of the dialogs. Their code loads when they are first rendered.
+// The parts whose code loads when they are first rendered. The search and the quick switcher load at the start,
+// because users type into them at once.
 import { deferred } from "../components/deferred.tsx";
 
 /** The people of the user's tenant, with a search field. A click opens the direct conversation. */
@@ -7,7 +8,3 @@ export const PeopleView = deferred(async () => (await import("./directory.tsx"))
 export const ChannelBrowser = deferred(async () => (await import("./directory.tsx")).ChannelBrowser);
 /** Creates a public or a private channel. */
 export const NewChannelDialog = deferred(async () => (await import("./directory.tsx")).NewChannelDialog);
-/** The people, channels and messages that match a query. */
-export const TeamSearchResults = deferred(async () => (await import("./search.tsx")).TeamSearchResults);
-/** A dialog that opens a conversation, a person or a public channel by its name. */
-export const QuickSwitcher = deferred(async () => (await import("./search.tsx")).QuickSwitcher);

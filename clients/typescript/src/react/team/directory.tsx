@@ -1,9 +1,10 @@
 // The lists of a team's people and channels, and the dialog that adds a channel.
-import { useState } from "react";
+import { useRef, useState } from "react";
 import { direct, randomId } from "../../ids.ts";
 import { createConversation, joinConversation } from "../../messenger/index.ts";
 import { Dialog } from "../components/ariakit.tsx";
 import { useChat } from "../components/context.tsx";
+import { findGroups } from "../components/group-links.ts";
 import { isTouchScreen } from "../components/hooks.ts";
 import type { Closable } from "../components/overlays.tsx";
 import { Button, Field, Form, NAME_LENGTH_MAX } from "../components/screens/forms.tsx";
@@ -97,11 +98,19 @@ export function NewChannelDialog({ onSelect, onClose }: SelectProps & Closable) 
   const [memberIds, setMemberIds] = useState<string[]>([]);
   // A second try has the same id, so it cannot create a second channel.
   const [requestId] = useState(randomId);
+  const nameField = useRef<HTMLInputElement>(null);
   async function create(fields: FormData) {
+    const name = textOf(fields, "name");
+    // The cluster allows equal names, but `#name` could then link to either channel.
+    const others = await findGroups(chat, name);
+    if (others.some(other => other.name.toLowerCase() === name.toLowerCase())) {
+      nameField.current?.setCustomValidity(texts.channelNameTaken);
+      return void nameField.current?.reportValidity();
+    }
     const { id } = await createConversation(chat, {
       requestId,
       memberIds,
-      name: textOf(fields, "name"),
+      name,
       update: {
         join_rule: fields.has("private") ? "JOIN_RULE_INVITE" : "JOIN_RULE_PUBLIC",
         history_visibility: "HISTORY_VISIBILITY_FROM_START",
@@ -113,7 +122,15 @@ export function NewChannelDialog({ onSelect, onClose }: SelectProps & Closable) 
   return (
     <Dialog title={texts.newChannel} onClose={onClose}>
       <Form submit={texts.create} onSubmit={create}>
-        <Field label={texts.channelName} name="name" maxLength={NAME_LENGTH_MAX} required data-autofocus />
+        <Field
+          ref={nameField}
+          onInput={event => event.currentTarget.setCustomValidity("")}
+          label={texts.channelName}
+          name="name"
+          maxLength={NAME_LENGTH_MAX}
+          required
+          data-autofocus
+        />
         <label className="carillon-setting">
           {texts.makePrivate}
           <input type="checkbox" role="switch" name="private" />

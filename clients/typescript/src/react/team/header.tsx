@@ -7,6 +7,7 @@ import { useDistinctName } from "../components/names.ts";
 import { DetailsDialog, PinsDialog } from "../components/screens.tsx";
 import { describeSize } from "../components/size.ts";
 import { useConversation } from "../messenger.ts";
+import { usePermissions } from "../permissions.ts";
 import { useProfile, type LiveTimeline } from "../views.ts";
 import { ChannelSymbol, PersonSymbol } from "./symbols.tsx";
 import { useTeamTexts } from "./texts.ts";
@@ -36,14 +37,19 @@ export interface TeamHeaderProps {
 }
 
 /** The name of a channel or a person, with the buttons for the pinned messages and the details. */
-export function TeamHeader({ timeline: { id, row, preview, error }, onSelect }: TeamHeaderProps) {
+export function TeamHeader({ timeline: { id, row, preview }, onSelect }: TeamHeaderProps) {
   const chat = useChat();
   const texts = useTeamTexts();
   const userId = otherUser(id, chat.user);
   const profile = useProfile(chat, userId);
   const group = useConversation(chat, row && !userId ? id : undefined).value ?? preview;
   const name = profile?.name || userId || row?.summary.name || group?.name;
-  const title = useUnnamedTitle(group && !name ? id : undefined) ?? name ?? (error ? id : texts.loading);
+  const { known, sendDenied } = usePermissions(chat, id);
+  const isOutsider = known && sendDenied === "not_member";
+  const title =
+    useUnnamedTitle(group && !name ? id : undefined) ??
+    name ??
+    (isOutsider ? texts.privateChannel : texts.loading);
   const [dialog, setDialog] = useState<"details" | "pins">();
   const close = () => setDialog(undefined);
   return (

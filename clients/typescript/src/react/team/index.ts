@@ -3,6 +3,7 @@
 export { TeamChat, type TeamChatProps } from "./chat.tsx";
 export * from "./deferred.ts";
 export { TeamHeader, type TeamHeaderProps } from "./header.tsx";
+export { QuickSwitcher, TeamSearchResults } from "./search.tsx";
 export { TeamShortcuts } from "./shortcuts.tsx";
 export { TeamSidebar, type TeamSidebarProps } from "./sidebar.tsx";
 export type { TeamView } from "./view.ts";

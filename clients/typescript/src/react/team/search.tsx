@@ -1,6 +1,6 @@
 // Finds conversations, people and public channels by name, for the search and for the quick switcher.
 import * as Ariakit from "@ariakit/react";
-import { useState } from "react";
+import { useEffect, useState, type KeyboardEvent } from "react";
 import type { ConversationRow } from "../../api.ts";
 import { direct } from "../../ids.ts";
 import { Dialog } from "../components/ariakit.tsx";
@@ -74,6 +74,7 @@ function MatchSymbol({ name, userId, picture, row }: Match) {
   );
 }
 
+/** The people, channels and messages that match a query. */
 export function TeamSearchResults({
   query,
   onSelect,
@@ -101,6 +102,7 @@ export function TeamSearchResults({
   return <SearchResults {...{ query, suggestions, onSelect }} />;
 }
 
+/** A dialog that opens a conversation, a person or a public channel by its name. */
 export function QuickSwitcher({ onSelect, onClose }: SelectProps & Closable) {
   const texts = useTeamTexts();
   const [query, setQuery] = useState("");
@@ -108,6 +110,14 @@ export function QuickSwitcher({ onSelect, onClose }: SelectProps & Closable) {
   function open(id: string) {
     onClose();
     onSelect(id);
+  }
+  // Enter may come before an option is active. It then opens the first match, once there is one.
+  const [confirmedQuery, setConfirmedQuery] = useState<string>();
+  const confirmedId = query === confirmedQuery ? matches[0]?.id : undefined;
+  useEffect(() => void (confirmedId && open(confirmedId)), [confirmedId]);
+  function onKeyDown({ key, currentTarget, nativeEvent }: KeyboardEvent<HTMLInputElement>) {
+    const active = document.getElementById(currentTarget.getAttribute("aria-activedescendant") ?? "");
+    if (key === "Enter" && !nativeEvent.isComposing && !active) setConfirmedQuery(query);
   }
   return (
     <Dialog title={texts.switchTo} className="carillon-team-switcher" onClose={onClose}>
@@ -122,6 +132,7 @@ export function QuickSwitcher({ onSelect, onClose }: SelectProps & Closable) {
           autoSelect="always"
           aria-label={texts.switchHint}
           placeholder={texts.switchHint}
+          onKeyDown={onKeyDown}
           data-autofocus
         />
         <Ariakit.ComboboxList aria-label={texts.peopleAndChannels}>

@@ -1,6 +1,6 @@
 import { useEffect, useState } from "react";
-import { QuickSwitcher } from "./deferred.ts";
 import { nextUnread, useSections } from "./rows.ts";
+import { QuickSwitcher } from "./search.tsx";
 import type { TeamSidebarProps } from "./sidebar.tsx";
 import { useTeamTexts } from "./texts.ts";
 

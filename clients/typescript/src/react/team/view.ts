@@ -1,12 +1,12 @@
 // Keeps the open view in the page's address, as `useRoute` keeps the open conversation.
-import { useHash } from "../components/route.ts";
+import { setAddress, useHash } from "../components/route.ts";
 
 const VIEWS = ["threads", "mentions", "people", "channels", "search"] as const;
 
 /** What the team chat can show in place of a conversation. */
 export type TeamView = (typeof VIEWS)[number];
 
-export const openView = (view: TeamView) => location.assign(new URL(`#view=${view}`, location.href));
+export const openView = (view: TeamView) => setAddress(new URL(`#view=${view}`, location.href));
 
 export function useOpenView(): TeamView | undefined {
   const hash = useHash();

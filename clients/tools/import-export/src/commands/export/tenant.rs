@@ -60,6 +60,8 @@ pub(super) async fn export(
     ensure!(is_same, cannot_continue());
     file.set_len(position.length)?;
 
+    // Only an API key reads a suspended tenant.
+    let cluster = &cluster.for_backend();
     // Each later call names its own user.
     let user = connect(cluster, tenant).await?;
     let omissions = &arguments.report.omissions()?;

@@ -6,6 +6,11 @@ import { useEnvironment } from "../context.tsx";
 import { describeSize } from "../size.ts";
 import { Button, useAction } from "./forms.tsx";
 
+/** The bar replaces the composer. If that had the focus, a keyboard user continues here. */
+function takeLostFocus(button: HTMLElement | null) {
+  if (document.activeElement === document.body) button?.focus({ preventScroll: true });
+}
+
 export function JoinBar({ group }: { group: Conversation }) {
   const { chat, texts } = useEnvironment();
   const { run, busy, feedback } = useAction();
@@ -20,7 +25,7 @@ export function JoinBar({ group }: { group: Conversation }) {
           </b>
           <small>{describeSize(group, texts)}</small>
         </div>
-        <Button kind="primary" needs={["JoinConversation"]} busy={busy} onClick={join}>
+        <Button ref={takeLostFocus} kind="primary" needs={["JoinConversation"]} busy={busy} onClick={join}>
           {texts.join}
         </Button>
       </div>

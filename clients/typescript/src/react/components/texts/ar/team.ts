@@ -10,6 +10,7 @@ export const team: TeamTexts = {
   newChannel: "إنشاء قناة",
   newDirectMessage: "كتابة رسالة مباشرة",
   channelName: "اسم القناة",
+  channelNameTaken: "توجد قناة بهذا الاسم.",
   makePrivate: "خاصة: لا ينضم إليها إلا المدعوون",
   findChannels: "ابحث عن قناة",
   joinedChannel: "تم الانضمام",

@@ -9,6 +9,7 @@ export const team = {
   newChannel: "Create a channel",
   newDirectMessage: "Write a direct message",
   channelName: "Name of the channel",
+  channelNameTaken: "A channel with this name exists.",
   makePrivate: "Private: only invited people can join",
   findChannels: "Find a channel",
   joinedChannel: "Joined",

@@ -10,6 +10,7 @@ export const team: TeamTexts = {
   newChannel: "创建频道",
   newDirectMessage: "发私信",
   channelName: "频道名称",
+  channelNameTaken: "已有同名频道。",
   makePrivate: "私密：仅受邀者可加入",
   findChannels: "查找频道",
   joinedChannel: "已加入",
