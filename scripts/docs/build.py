@@ -11,6 +11,7 @@ import sys
 import textwrap
 from pathlib import Path
 
+import tables
 import yaml
 from tabs import with_tabs
 
@@ -88,6 +89,7 @@ def expand(navigation, listed):
 
 
 def main():
+    tables.check_sources()
     config = yaml.safe_load((HERE / "site.yml").read_text())
     pages = set()
     config["nav"] = expand(config["nav"], pages)
@@ -109,6 +111,7 @@ def main():
     (WORK / "mkdocs.yml").write_text(yaml.safe_dump(config))
     if subprocess.run([sys.executable, "-m", "zensical", "build", "--strict"], cwd=WORK, check=False).returncode:
         sys.exit("error: Zensical cannot build the site\n  do:  correct the pages above, in docs/ of the clone")
+    tables.check_site(WORK / "site")
 
     if not repository:
         print("Links to source files are plain text. To keep them: make docs REPOSITORY_URL=https://HOST/OWNER/NAME")
