@@ -200,6 +200,7 @@ nav:
       - reference/glossary.md
   - Internals:
       - internals/architecture.md
+      - internals/batching.md
       - internals/code-map.md
       - internals/failure-handling.md
       - internals/limits.md
