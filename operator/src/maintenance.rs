@@ -1,4 +1,4 @@
-//! Holds back restarts that only a change of the operator causes (decision 0058).
+//! Holds back restarts that only a change of the operator causes (decision 0148).
 //!
 //! Otherwise an upgrade of the operator would restart all clusters at once. The reconciler leaves
 //! such Pods running until [`Rollouts::admit`] gives their cluster a turn.

@@ -1,7 +1,7 @@
 //! Decides which objects belong to an ImCluster, and which of them it must own. Pure.
 //!
 //! The operator has no finalizer: the garbage collector of Kubernetes deletes what an
-//! ImCluster owns (decision 0057).
+//! ImCluster owns (decision 0022).
 //!
 //! So the operator implements `spec.deletionPolicy` by setting owner references in advance. With
 //! `Retain`, claims and the keys that belong to their data have no owner, and outlive the

@@ -1,4 +1,4 @@
-//! What each image really is: its release and its cluster versions (decision 0150). Pure.
+//! What each image really is: its release and its cluster versions (decision 0148). Pure.
 //!
 //! `spec.version` cannot tell that, because `spec.image` may have any release. The preflight Pod of
 //! an image reports it, and so does each node that runs the image. [`learn`] adds these reports to

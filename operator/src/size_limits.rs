@@ -1,4 +1,4 @@
-//! Limits the size of the objects that the operator reads from the API server (decision 0058).
+//! Limits the size of the objects that the operator reads from the API server.
 //! Kubernetes nodes and error responses pass unchanged.
 //!
 //! The process wraps its client once, with [`limit`]. The filter is a byte scanner that holds one

@@ -3,7 +3,7 @@
 # they stay free of I/O, clocks and randomness, and neither the core nor the control depends on the other.
 set -euo pipefail
 libraries="anyhow bytes either itertools proc-macro2 prost prost-derive quote syn thiserror thiserror-impl unicode-ident xxhash-rust"
-# icu_normalizer with its dependencies. Its tables are compiled in, and a test has their checksum (decision 0096).
+# icu_normalizer with its dependencies. Its tables are compiled in, and a test has their checksum.
 normalizer=(displaydoc icu-{collections,locale-core,normalizer,normalizer-data,provider} litemap potential-utf smallvec
     stable-deref-trait synstructure tinystr utf-types utf{8,16}-iter write16 writeable {yoke,zerofrom,zerovec}{,-derive} zerotrie)
 

@@ -4,7 +4,7 @@
     scripts/release/licences.py programs|library >THIRD-PARTY-LICENSES.txt
 
 It copies the files of each crate, also those of the C and C++ code below it, which the crate's
-`license` field leaves out. It fails if it finds no text for a crate (decision 0136).
+`license` field leaves out. It fails if it finds no text for a crate.
 """
 
 import json

@@ -10,6 +10,9 @@
 //! its client. A stream outside of its group is redirected into it, and a crowded node redirects
 //! streams within their groups.
 //!
+//! A maximum age of connections would need no reports, but would reconnect all clients all the
+//! time. One coordinator would stop without a quorum.
+//!
 //! Code map:
 //! - `group`: the group of a client, and this node's excess in it.
 //! - `pace`: slows the balancing down while it has no effect.

@@ -1,4 +1,4 @@
-//! Keeps each call and frame within the tenant of its user (decision 0125). A tenant is a prefix of
+//! Keeps each call and frame within the tenant of its user (decision 0158). A tenant is a prefix of
 //! ids: with the separator `.`, the user `acme.ann` may name only ids that begin with `acme.`.
 //!
 //! It walks the encoded request with the method's descriptor. So a new call is checked without any

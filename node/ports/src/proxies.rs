@@ -2,7 +2,9 @@
 //! PROXY protocol, before the first byte of TLS. An HTTP proxy names it in `X-Forwarded-For`. The node
 //! believes either only from the addresses that the configuration lists.
 //!
-//! `docs/internals/decisions/0124-trusted-proxies.md` has the reasons.
+//! Each header has its own list, because behind a TCP proxy the client writes `X-Forwarded-For`.
+//! The node does not notice a listed proxy that writes no header, and then believes that proxy's
+//! clients. An address grants no access, so this affects only limits and records.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -50,7 +50,7 @@ const VERSIONS_PASSED: u64 = 64;
 /// Minimum size of the first level after level 0. Level 0 is also compacted at this size.
 const LEVEL_BASE_BYTES_MIN: u64 = 256 * 1024 * 1024;
 /// Size of a level divided by that of the level above. New records arrive in all slots, so a
-/// compaction rewrites up to this many old bytes for each new one (decision 0107).
+/// compaction rewrites up to this many old bytes for each new one (decision 0003).
 const LEVEL_RATIO: f64 = 4.0;
 /// Number of levels. They keep that ratio up to a last level of 4 TiB.
 const LEVELS: i32 = 9;

@@ -1,4 +1,4 @@
-//! Lets a scan of one owner's records skip the table files that have none of them (decision 0153).
+//! Lets a scan of one owner's records skip the table files that have none of them.
 //!
 //! The *owner* of a record is a conversation or a user. The *owner prefix* of a key is its slot,
 //! its kind, the owner's id and the zero that ends the id. The bloom filter of each file has these

@@ -1,4 +1,4 @@
-//! Tenants: the customers of one app, whose users never reach each other (decision 0125).
+//! Tenants: the customers of one app, whose users never reach each other (decision 0158).
 //!
 //! A tenant is a prefix of ids. It needs no creation. With the separator `.`, the user `acme.ann` and
 //! the group `acme.team` are of the tenant `acme.`.

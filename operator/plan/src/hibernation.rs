@@ -1,4 +1,4 @@
-//! Stops all Pods, and changes nothing else (decision 0073). Waking needs no rule of its own: the
+//! Stops all Pods, and changes nothing else. Waking needs no rule of its own: the
 //! members have volumes and no Pods, as after a power cut.
 //!
 //! Invariants:

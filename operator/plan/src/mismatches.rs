@@ -1,4 +1,4 @@
-//! Reports a spec that contradicts the data on the volumes (decision 0114). The nodes find that, each
+//! Reports a spec that contradicts the data on the volumes. The nodes find that, each
 //! for its own configuration. So only members that run the spec count.
 //!
 //! A *member* is a Pod with its volumes, and its *node* is the Carillon process in that Pod. An

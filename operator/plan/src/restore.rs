@@ -1,5 +1,5 @@
-//! A restore in place replaces all data of a running cluster with a backup (decision 0068). The restored
-//! cluster gets a new set of volumes. All other sets are *inactive*.
+//! A restore in place replaces all data of a running cluster with a backup (decision 0059). The
+//! restored cluster gets a new set of volumes. All other sets are *inactive*.
 //!
 //! A *member* is a Pod with its volumes. Members keep their names in each set, so only one set can
 //! run. The *preflight* is a Pod that checks the spec, and here verifies the backup. A claim's

@@ -1,4 +1,4 @@
-//! Damps a number of nodes that goes down and up, as that of an autoscaler may (decision 0073).
+//! Damps a number of nodes that goes down and up, as that of an autoscaler may.
 //! Each scale-in moves all replicas of a member, and the next scale-out moves as many back.
 //!
 //! The operator calls [`Scaling::next`] in each reconciliation, and keeps the result in the status.

@@ -1,4 +1,4 @@
-//! Selects the volumes that the members use, and the cluster that they must form (decision 0068).
+//! Selects the volumes that the members use, and the cluster that they must form (decision 0059).
 //!
 //! A restore in place creates a second set of volumes beside that of the old cluster. The marks on
 //! the claims decide between the sets, so the choice survives the loss of the status.

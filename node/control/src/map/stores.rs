@@ -1,4 +1,4 @@
-//! The object stores with data that the state of the shards refers to (decision 0114).
+//! The object stores with data that the state of the shards refers to.
 //!
 //! The meta group records where these stores are. So a node whose configuration names another store
 //! can notice that, and does not write or delete there. The **cold tier** holds old messages, in

@@ -3,7 +3,8 @@
 //!
 //! A team is a group of the kind [`crate::records::ConversationKind::SupportTeam`]; its members are
 //! the agents. The conversation `support:<team>,<customer>` is in the team's slot, so the queue and
-//! the access check are local to it.
+//! the access check are local to it. All customers of a team are therefore in one shard, and a
+//! large application needs several teams.
 //!
 //! For example, Carol writes to the team `help`, and `support:help,carol` enters its queue. The
 //! agent Ann accepts the conversation, answers and closes it. Carol's next message opens it again.

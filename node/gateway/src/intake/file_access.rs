@@ -1,4 +1,4 @@
-//! Decides who may download a file or attach it (`docs/internals/decisions/0120-file-access.md`).
+//! Decides who may download a file or attach it (decision 0087).
 //!
 //! A request has only the address of a file. The file's **holders** are the conversations and users
 //! whose messages or avatars use it. A user gets a file that they have uploaded, or of which they

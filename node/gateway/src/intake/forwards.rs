@@ -1,5 +1,4 @@
-//! Decides `ForwardedMessage.verified`, "the mark"
-//! (`docs/internals/decisions/0122-verified-forwards.md`).
+//! Decides `ForwardedMessage.verified`, "the mark".
 //!
 //! A client forwards a message as a copy, and may name the original in `source`. The node reads the
 //! original, and sets the mark if both are equal.
@@ -8,6 +7,7 @@
 //! read. No stored copy has a source, because a conversation's id can tell who talks to whom.
 //!
 //! A copy that differs, or whose original cannot be read, is not rejected: it only gets no mark.
+//! An outbox may send it hours later, when the original has changed or is gone.
 //! The intake calls `verify_forwards` before the filters. It applies the result again after the
 //! filters and the review webhook, so that a copy which they have changed loses its mark.
 //!

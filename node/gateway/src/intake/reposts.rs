@@ -1,5 +1,4 @@
-//! Checks the `Repost` of a content
-//! (`docs/internals/decisions/0139-reposts-and-search-of-posts.md`).
+//! Checks the `Repost` of a content (decision 0094).
 //!
 //! A repost is an attachment that points to another post, its original. Only the pointer is stored.
 //! Reads fill in the field `original` for each reader.

@@ -4,6 +4,9 @@
 //! clients must be able to trust, such as a payment status. So a user may neither set one, nor
 //! invent it in a forwarded copy, nor remove it by an edit.
 //!
+//! The check of an edit reads the stored message first, and is not atomic. So a user's edit can
+//! overtake the backend's edit of that user's message.
+//!
 //! Owner of no state.
 
 use carillon_api::error::{Failure, Reason};

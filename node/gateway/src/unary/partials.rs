@@ -1,8 +1,9 @@
 //! `SendPartialMessage`: shows a message while the application backend still writes it, such as the
-//! answer of a language model (`docs/internals/decisions/0126-partial-messages.md`).
+//! answer of a language model. Edits would cost a commit and inbox entries for each piece.
 //!
 //! Each call has one piece of the text. Pieces are not stored. The conversation's leader checks the
 //! sender and selects the watchers, and this node sends them the piece as an ephemeral event.
+//! Users cannot send pieces: a word can span two, so filters and reviews could not check it.
 
 use carillon_api::error::Failure;
 use carillon_api::limits::CONTENT_BYTES_MAX;

@@ -1,11 +1,12 @@
-//! Compares the configuration of this node with what the cluster has recorded (decision 0114): the backup
+//! Compares the configuration of this node with what the cluster has recorded: the backup
 //! that it began from, and the object stores of its cold tier and its media.
 //!
 //! The cold tier keeps old messages in *segments*, and the media store has uploaded files. The meta
 //! group, the Raft group with the cluster's settings, records the address of both stores.
 //!
 //! For example, an operator changes `cold.store` without copying the segments. The node then reports a
-//! problem, and treats the new store as **foreign**: it only reads there.
+//! problem, and treats the new store as **foreign**: it only reads there. It does not exit,
+//! because a wrong bucket would then stop all chat.
 //!
 //! Has no state besides its problems. Invariants: a node changes nothing in a store with another URL
 //! than the recorded one; a recorded store is replaced only by one that has its data, unless an

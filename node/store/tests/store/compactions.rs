@@ -1,5 +1,6 @@
 //! What a node needs from compactions, with a thousandth of its sizes. To try other settings, put
-//! RocksDB's options into `CARILLON_TEST_ROCKSDB`.
+//! RocksDB's options into `CARILLON_TEST_ROCKSDB`. Incremental universal compaction fails all four
+//! tests with RocksDB 11.8.1.
 
 use std::ops::ControlFlow;
 use std::path::Path;

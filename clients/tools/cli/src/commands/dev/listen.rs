@@ -2,7 +2,8 @@
 //!
 //! The default is loopback. In a container, a published port cannot reach loopback, so the nodes
 //! must listen on all addresses. That is safe only if the container has its own network, so
-//! `Container` checks that, and stays on loopback if in doubt.
+//! `Container` checks that, and stays on loopback if in doubt. It does not detect a macvlan
+//! network, which opens the cluster to other machines.
 
 use std::path::Path;
 
