@@ -14,6 +14,15 @@ git ls-files -z '*.md' | xargs -0 "$cache/bin/lychee" --offline --include-fragme
 # Comments, error texts and alerts name pages, too.
 git grep --text -ohE 'docs/[A-Za-z0-9/_-]+\.md(#[a-z0-9_-]+)?' | sort -u | sed "s|.*|[page](<file://$PWD/&>)|" |
     "$cache/bin/lychee" --offline --include-fragments --no-progress --default-extension md -
+# Comments also name decisions by their numbers alone.
+numbers=$(git grep -IohiE '(decisions? |\()0[0-9]{3}\b' -- ':!tests/baseline' ':!*/released/*' | tr -dc '0-9\n' | sort -u)
+for number in $numbers; do
+    if ! compgen -G "docs/internals/decisions/$number-*.md" >/dev/null; then
+        echo "error: decision $number does not exist" >&2
+        echo "  do:  correct or remove each reference that \`git grep -w $number\` finds" >&2
+        exit 1
+    fi
+done
 scripts/check/contract.sh
 scripts/check/base-images.sh
 scripts/release/version.py --check
