@@ -5,6 +5,7 @@ Each release in tests/baseline has its facts in `interfaces.txt`; interfaces.py 
 
 import os
 import pathlib
+import re
 
 import interfaces
 import pytest
@@ -57,3 +58,16 @@ def test_lost_fact_and_new_demand_are_broken():
         "command a --b VALUE",
         "command a requires --c",
     ]
+
+
+def test_reference_has_each_field_of_the_configuration(present):
+    page = (ROOT / "docs/reference/configuration.md").read_text()
+    sections = page.split("\n## ")
+
+    def is_documented(field: str) -> bool:
+        path = field.replace("[]", "").split(".")
+        own = "".join(text for text in sections if re.match(rf"`\[+{path[0]}\]", text))
+        return f"`{field}`" in page or re.search(rf"\b{path[-1]}\b", own) is not None
+
+    fields = [fact.split()[1] for fact in present if re.fullmatch(r"config \S+", fact)]
+    assert [field for field in fields if not is_documented(field)] == []
