@@ -14,7 +14,13 @@ ROOT = pathlib.Path(__file__).parents[2]
 WRITTEN_RELEASE = os.environ.get("CARILLON_WRITE_BASELINE")
 
 # Facts of a release that a later one has changed, each with its words in the changelog.
-CHANGED: dict[str, str] = {}
+CHANGED = {
+    "config clients.connections_max default `65536`": "`clients.connections_max`",
+    "config clients.sessions_max default `65536`": "`clients.sessions_max`",
+    'config logging.filter default `"info,openraft=error"`': "`logging.filter`",
+    "config store.block_cache_bytes default `268435456`": "`store.block_cache_bytes`",
+    "config store.shard_cache_bytes default `201326592`": "`store.shard_cache_bytes`",
+}
 
 
 @pytest.fixture(scope="module")
