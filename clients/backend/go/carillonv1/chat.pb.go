@@ -2033,6 +2033,7 @@ type TextStyle struct {
 	//	*TextStyle_LinkUrl
 	//	*TextStyle_UserId
 	//	*TextStyle_CodeLanguage
+	//	*TextStyle_GroupId
 	Style         isTextStyle_Style `protobuf_oneof:"style"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2125,6 +2126,15 @@ func (x *TextStyle) GetCodeLanguage() string {
 	return ""
 }
 
+func (x *TextStyle) GetGroupId() string {
+	if x != nil {
+		if x, ok := x.Style.(*TextStyle_GroupId); ok {
+			return x.GroupId
+		}
+	}
+	return ""
+}
+
 type isTextStyle_Style interface {
 	isTextStyle_Style()
 }
@@ -2149,6 +2159,12 @@ type TextStyle_CodeLanguage struct {
 	CodeLanguage string `protobuf:"bytes,6,opt,name=code_language,json=codeLanguage,proto3,oneof"`
 }
 
+type TextStyle_GroupId struct {
+	// A link to this group or channel, such as "#general". It gives no access, and the server does
+	// not check that it exists. Needs the feature `group_links`.
+	GroupId string `protobuf:"bytes,7,opt,name=group_id,json=groupId,proto3,oneof"`
+}
+
 func (*TextStyle_Emphasis) isTextStyle_Style() {}
 
 func (*TextStyle_LinkUrl) isTextStyle_Style() {}
@@ -2156,6 +2172,8 @@ func (*TextStyle_LinkUrl) isTextStyle_Style() {}
 func (*TextStyle_UserId) isTextStyle_Style() {}
 
 func (*TextStyle_CodeLanguage) isTextStyle_Style() {}
+
+func (*TextStyle_GroupId) isTextStyle_Style() {}
 
 // A part of a message besides its text.
 type Attachment struct {
@@ -4757,8 +4775,12 @@ type ConversationUpdate struct {
 	// GROUP_PERMISSION_NOBODY, no user can reply, and the earlier replies stay. Each user of a direct
 	// conversation can set these two values, and no other field. Needs the feature `threads`.
 	ReplyPermission GroupPermission `protobuf:"varint,15,opt,name=reply_permission,json=replyPermission,proto3,enum=carillon.v1.GroupPermission" json:"reply_permission,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Users may read a group or a channel before they join, with `preview` of ListMessages. A preview
+	// shows no more than a new member sees, so it also needs JOIN_RULE_PUBLIC and
+	// HISTORY_VISIBILITY_FROM_START. Off by default. Needs the feature `directory`.
+	AllowPreview  *bool `protobuf:"varint,16,opt,name=allow_preview,json=allowPreview,proto3,oneof" json:"allow_preview,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConversationUpdate) Reset() {
@@ -4894,6 +4916,13 @@ func (x *ConversationUpdate) GetReplyPermission() GroupPermission {
 		return x.ReplyPermission
 	}
 	return GroupPermission_GROUP_PERMISSION_UNSPECIFIED
+}
+
+func (x *ConversationUpdate) GetAllowPreview() bool {
+	if x != nil && x.AllowPreview != nil {
+		return *x.AllowPreview
+	}
+	return false
 }
 
 // One entry of a conversation's timeline. (conversation_id, seq) identifies it.
@@ -5913,7 +5942,9 @@ type Conversation struct {
 	ReplyPermission GroupPermission `protobuf:"varint,28,opt,name=reply_permission,json=replyPermission,proto3,enum=carillon.v1.GroupPermission" json:"reply_permission,omitempty"`
 	// The root of a thread, which may be deleted. A thread has the name, the picture and the rules of
 	// its parent, and its `send_permission` is the parent's `reply_permission`.
-	Root          *Message `protobuf:"bytes,29,opt,name=root,proto3" json:"root,omitempty"`
+	Root *Message `protobuf:"bytes,29,opt,name=root,proto3" json:"root,omitempty"`
+	// Users may read it before they join; see `ConversationUpdate.allow_preview`.
+	AllowPreview  bool `protobuf:"varint,30,opt,name=allow_preview,json=allowPreview,proto3" json:"allow_preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6149,6 +6180,13 @@ func (x *Conversation) GetRoot() *Message {
 		return x.Root
 	}
 	return nil
+}
+
+func (x *Conversation) GetAllowPreview() bool {
+	if x != nil {
+		return x.AllowPreview
+	}
+	return false
 }
 
 // The status of a support conversation.
@@ -11501,8 +11539,11 @@ type ListMessagesRequest struct {
 	// Leaves out deleted and expired messages, for applications that show no trace of them. Changes
 	// and `seqs` always have them.
 	WithoutDeleted bool `protobuf:"varint,10,opt,name=without_deleted,json=withoutDeleted,proto3" json:"without_deleted,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Also answers a user who has not joined, if the group has `allow_preview` and does not ban the
+	// user. The same holds for its threads. A preview is not live. Needs the feature `directory`.
+	Preview       bool `protobuf:"varint,11,opt,name=preview,proto3" json:"preview,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListMessagesRequest) Reset() {
@@ -11618,6 +11659,13 @@ func (x *ListMessagesRequest) GetMinSeq() uint64 {
 func (x *ListMessagesRequest) GetWithoutDeleted() bool {
 	if x != nil {
 		return x.WithoutDeleted
+	}
+	return false
+}
+
+func (x *ListMessagesRequest) GetPreview() bool {
+	if x != nil {
+		return x.Preview
 	}
 	return false
 }
@@ -12154,7 +12202,10 @@ type ConversationSummary struct {
 	Attributes map[string]string `protobuf:"bytes,11,rep,name=attributes,proto3" json:"attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The root of a thread, which may be deleted. The row has `name`, `avatar_url` and `other_user`
 	// of the parent; for comments on a post, `other_user` is its author.
-	Root          *Message `protobuf:"bytes,12,opt,name=root,proto3" json:"root,omitempty"`
+	Root *Message `protobuf:"bytes,12,opt,name=root,proto3" json:"root,omitempty"`
+	// How users join the group. Unspecified for an invitation, and after the caller has left. Needs
+	// the feature `directory`.
+	JoinRule      JoinRule `protobuf:"varint,13,opt,name=join_rule,json=joinRule,proto3,enum=carillon.v1.JoinRule" json:"join_rule,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12271,6 +12322,13 @@ func (x *ConversationSummary) GetRoot() *Message {
 		return x.Root
 	}
 	return nil
+}
+
+func (x *ConversationSummary) GetJoinRule() JoinRule {
+	if x != nil {
+		return x.JoinRule
+	}
+	return JoinRule_JOIN_RULE_UNSPECIFIED
 }
 
 type ListConversationsResponse struct {
@@ -12565,7 +12623,8 @@ func (x *SearchPublicGroupsRequest) GetPageToken() string {
 type SearchPublicGroupsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Without duplicates. Groups whose whole name is the query come first. Each has only its id,
-	// kind, name, picture, number of members and `join_rule`.
+	// kind, name, picture, number of members, `join_rule` and `allow_preview`. Here the last one is
+	// true only if the other rules allow a preview, too.
 	Groups []*Conversation `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
 	// Token of the next page; empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
@@ -13997,8 +14056,11 @@ type GetConversationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The conversation; the caller must be a member (NOT_FOUND, reason CONVERSATION_NOT_FOUND).
 	ConversationId string `protobuf:"bytes,1,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Also answers a user who has not joined a public group. One who may preview it gets all fields,
+	// also of its threads. Others get those of SearchPublicGroups. Needs the feature `directory`.
+	Preview       bool `protobuf:"varint,2,opt,name=preview,proto3" json:"preview,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetConversationRequest) Reset() {
@@ -14036,6 +14098,13 @@ func (x *GetConversationRequest) GetConversationId() string {
 		return x.ConversationId
 	}
 	return ""
+}
+
+func (x *GetConversationRequest) GetPreview() bool {
+	if x != nil {
+		return x.Preview
+	}
+	return false
 }
 
 type GetConversationResponse struct {
@@ -17240,7 +17309,11 @@ type SearchProfilesRequest struct {
 	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// `next_page_token` of the previous page; empty for the first page (INVALID_ARGUMENT, reason
 	// INVALID_PAGE_TOKEN).
-	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Lets `query` be shorter, or empty. Then the pages have all searchable users who have a name, in
+	// no useful order. Only a cluster whose users are searchable by default allows it
+	// (PERMISSION_DENIED, reason NOT_ALLOWED). Needs the feature `directory`.
+	All           bool `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -17294,6 +17367,13 @@ func (x *SearchProfilesRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *SearchProfilesRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
 }
 
 type SearchProfilesResponse struct {
@@ -21310,14 +21390,15 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\bmarkdown\x18\b \x01(\bR\bmarkdown\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd6\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf3\x01\n" +
 	"\tTextStyle\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\rR\x05start\x12\x16\n" +
 	"\x06length\x18\x02 \x01(\rR\x06length\x123\n" +
 	"\bemphasis\x18\x03 \x01(\x0e2\x15.carillon.v1.EmphasisH\x00R\bemphasis\x12\x1b\n" +
 	"\blink_url\x18\x04 \x01(\tH\x00R\alinkUrl\x12\x19\n" +
 	"\auser_id\x18\x05 \x01(\tH\x00R\x06userId\x12%\n" +
-	"\rcode_language\x18\x06 \x01(\tH\x00R\fcodeLanguageB\a\n" +
+	"\rcode_language\x18\x06 \x01(\tH\x00R\fcodeLanguage\x12\x1b\n" +
+	"\bgroup_id\x18\a \x01(\tH\x00R\agroupIdB\a\n" +
 	"\x05style\"\xf8\x04\n" +
 	"\n" +
 	"Attachment\x12\x1a\n" +
@@ -21482,7 +21563,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\bagent_id\x18\x03 \x01(\tR\aagentId\"2\n" +
 	"\x0fMessagesTrimmed\x12\x1f\n" +
 	"\vthrough_seq\x18\x01 \x01(\x04R\n" +
-	"throughSeq\"\xd3\b\n" +
+	"throughSeq\"\x8f\t\n" +
 	"\x12ConversationUpdate\x12\x17\n" +
 	"\x04name\x18\x01 \x01(\tH\x00R\x04name\x88\x01\x01\x12\"\n" +
 	"\n" +
@@ -21502,7 +21583,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\vslow_mode_s\x18\f \x01(\rH\x06R\tslowModeS\x88\x01\x01\x12R\n" +
 	"\x16mention_all_permission\x18\r \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x14mentionAllPermission\x12T\n" +
 	"\x17list_members_permission\x18\x0e \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x15listMembersPermission\x12G\n" +
-	"\x10reply_permission\x18\x0f \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x0freplyPermission\x1a=\n" +
+	"\x10reply_permission\x18\x0f \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x0freplyPermission\x12(\n" +
+	"\rallow_preview\x18\x10 \x01(\bH\aR\fallowPreview\x88\x01\x01\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\a\n" +
@@ -21512,7 +21594,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x16_large_group_thresholdB\x11\n" +
 	"\x0f_retention_daysB\x14\n" +
 	"\x12_retention_entriesB\x0e\n" +
-	"\f_slow_mode_s\"\x9f\x04\n" +
+	"\f_slow_mode_sB\x10\n" +
+	"\x0e_allow_preview\"\x9f\x04\n" +
 	"\aMessage\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x1b\n" +
@@ -21604,7 +21687,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12 \n" +
 	"\freply_to_seq\x18\x02 \x01(\x04R\n" +
 	"replyToSeq\x12\"\n" +
-	"\rupdated_at_ms\x18\x03 \x01(\x03R\vupdatedAtMs\"\xaa\v\n" +
+	"\rupdated_at_ms\x18\x03 \x01(\x03R\vupdatedAtMs\"\xcf\v\n" +
 	"\fConversation\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.carillon.v1.ConversationKindR\x04kind\x12\x12\n" +
@@ -21641,7 +21724,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x16mention_all_permission\x18\x1a \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x14mentionAllPermission\x12T\n" +
 	"\x17list_members_permission\x18\x1b \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x15listMembersPermission\x12G\n" +
 	"\x10reply_permission\x18\x1c \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x0freplyPermission\x12(\n" +
-	"\x04root\x18\x1d \x01(\v2\x14.carillon.v1.MessageR\x04root\x1a=\n" +
+	"\x04root\x18\x1d \x01(\v2\x14.carillon.v1.MessageR\x04root\x12#\n" +
+	"\rallow_preview\x18\x1e \x01(\bR\fallowPreview\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbc\x01\n" +
@@ -22018,7 +22102,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\aReceipt\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\x12\x19\n" +
 	"\bread_seq\x18\x02 \x01(\x04R\areadSeq\x12#\n" +
-	"\rdelivered_seq\x18\x03 \x01(\x04R\fdeliveredSeq\"\x87\x03\n" +
+	"\rdelivered_seq\x18\x03 \x01(\x04R\fdeliveredSeq\"\xa1\x03\n" +
 	"\x13ListMessagesRequest\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x1f\n" +
 	"\n" +
@@ -22033,7 +22117,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"page_token\x18\b \x01(\tR\tpageToken\x12\x17\n" +
 	"\amin_seq\x18\t \x01(\x04R\x06minSeq\x12'\n" +
 	"\x0fwithout_deleted\x18\n" +
-	" \x01(\bR\x0ewithoutDeletedB\a\n" +
+	" \x01(\bR\x0ewithoutDeleted\x12\x18\n" +
+	"\apreview\x18\v \x01(\bR\apreviewB\a\n" +
 	"\x05start\"\x1a\n" +
 	"\x04Seqs\x12\x12\n" +
 	"\x04seqs\x18\x01 \x03(\x04R\x04seqs\"\xfd\x02\n" +
@@ -22070,7 +22155,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x129\n" +
 	"\x06filter\x18\x03 \x01(\x0e2\x1f.carillon.v1.ConversationFilterH\x00R\x06filter\x12%\n" +
 	"\rchanged_after\x18\x04 \x01(\tH\x00R\fchangedAfterB\a\n" +
-	"\x05which\"\x8c\x05\n" +
+	"\x05which\"\xc0\x05\n" +
 	"\x13ConversationSummary\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.carillon.v1.ConversationKindR\x04kind\x12\x12\n" +
@@ -22090,7 +22175,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\n" +
 	"attributes\x18\v \x03(\v20.carillon.v1.ConversationSummary.AttributesEntryR\n" +
 	"attributes\x12(\n" +
-	"\x04root\x18\f \x01(\v2\x14.carillon.v1.MessageR\x04root\x1a=\n" +
+	"\x04root\x18\f \x01(\v2\x14.carillon.v1.MessageR\x04root\x122\n" +
+	"\tjoin_rule\x18\r \x01(\x0e2\x15.carillon.v1.JoinRuleR\bjoinRule\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb5\x02\n" +
@@ -22214,9 +22300,10 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x1aCreateConversationResponse\x12=\n" +
 	"\fconversation\x18\x01 \x01(\v2\x19.carillon.v1.ConversationR\fconversation\x12\x1f\n" +
 	"\vinvited_ids\x18\x02 \x03(\tR\n" +
-	"invitedIds\"A\n" +
+	"invitedIds\"[\n" +
 	"\x16GetConversationRequest\x12'\n" +
-	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\"\xb3\x01\n" +
+	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x18\n" +
+	"\apreview\x18\x02 \x01(\bR\apreview\"\xb3\x01\n" +
 	"\x17GetConversationResponse\x12=\n" +
 	"\fconversation\x18\x01 \x01(\v2\x19.carillon.v1.ConversationR\fconversation\x12<\n" +
 	"\x18message_change_window_ms\x18\x02 \x01(\x04H\x00R\x15messageChangeWindowMs\x88\x01\x01B\x1b\n" +
@@ -22441,12 +22528,13 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x12GetProfilesRequest\x12\x19\n" +
 	"\buser_ids\x18\x01 \x03(\tR\auserIds\"G\n" +
 	"\x13GetProfilesResponse\x120\n" +
-	"\bprofiles\x18\x01 \x03(\v2\x14.carillon.v1.ProfileR\bprofiles\"i\n" +
+	"\bprofiles\x18\x01 \x03(\v2\x14.carillon.v1.ProfileR\bprofiles\"{\n" +
 	"\x15SearchProfilesRequest\x12\x14\n" +
 	"\x05query\x18\x01 \x01(\tR\x05query\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\tR\tpageToken\"r\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x10\n" +
+	"\x03all\x18\x04 \x01(\bR\x03all\"r\n" +
 	"\x16SearchProfilesResponse\x120\n" +
 	"\bprofiles\x18\x01 \x03(\v2\x14.carillon.v1.ProfileR\bprofiles\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xc9\x02\n" +
@@ -23443,259 +23531,260 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	232, // 161: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
 	303, // 162: carillon.v1.ConversationSummary.attributes:type_name -> carillon.v1.ConversationSummary.AttributesEntry
 	67,  // 163: carillon.v1.ConversationSummary.root:type_name -> carillon.v1.Message
-	155, // 164: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
-	161, // 165: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
-	77,  // 166: carillon.v1.SearchPublicGroupsResponse.groups:type_name -> carillon.v1.Conversation
-	77,  // 167: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
-	232, // 168: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
-	13,  // 169: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
-	163, // 170: carillon.v1.SearchRequest.filter:type_name -> carillon.v1.SearchFilter
-	164, // 171: carillon.v1.SearchFilter.all_of:type_name -> carillon.v1.SearchFilters
-	164, // 172: carillon.v1.SearchFilter.any_of:type_name -> carillon.v1.SearchFilters
-	164, // 173: carillon.v1.SearchFilter.none_of:type_name -> carillon.v1.SearchFilters
-	165, // 174: carillon.v1.SearchFilter.attribute:type_name -> carillon.v1.AttributeFilter
-	167, // 175: carillon.v1.SearchFilter.sent:type_name -> carillon.v1.SentFilter
-	163, // 176: carillon.v1.SearchFilters.filters:type_name -> carillon.v1.SearchFilter
-	166, // 177: carillon.v1.AttributeFilter.range:type_name -> carillon.v1.AttributeRange
-	169, // 178: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
-	171, // 179: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
-	67,  // 180: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
-	170, // 181: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
-	75,  // 182: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
-	76,  // 183: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
-	74,  // 184: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
-	0,   // 185: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
-	66,  // 186: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	77,  // 187: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	77,  // 188: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	66,  // 189: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	77,  // 190: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	2,   // 191: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
-	77,  // 192: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
-	77,  // 193: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	77,  // 194: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	79,  // 195: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
-	232, // 196: carillon.v1.ListMembersResponse.profiles:type_name -> carillon.v1.Profile
-	73,  // 197: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
-	73,  // 198: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
-	197, // 199: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
-	73,  // 200: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
-	9,   // 201: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
-	73,  // 202: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
-	73,  // 203: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
-	14,  // 204: carillon.v1.CreateReportRequest.reason:type_name -> carillon.v1.ReportReason
-	203, // 205: carillon.v1.CreateReportRequest.unverified_texts:type_name -> carillon.v1.UnverifiedText
-	14,  // 206: carillon.v1.ReportCreated.reason:type_name -> carillon.v1.ReportReason
-	15,  // 207: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
-	73,  // 208: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
-	211, // 209: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
-	218, // 210: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
-	215, // 211: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
-	216, // 212: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
-	16,  // 213: carillon.v1.PushTarget.transport:type_name -> carillon.v1.PushTransport
-	219, // 214: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
-	22,  // 215: carillon.v1.PushResult.outcome:type_name -> carillon.v1.PushResult.Outcome
-	23,  // 216: carillon.v1.Notification.kind:type_name -> carillon.v1.Notification.Kind
-	0,   // 217: carillon.v1.Notification.conversation_kind:type_name -> carillon.v1.ConversationKind
-	221, // 218: carillon.v1.NotificationCreated.notification:type_name -> carillon.v1.Notification
-	225, // 219: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
-	233, // 220: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
-	232, // 221: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
-	232, // 222: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	232, // 223: carillon.v1.SearchProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	234, // 224: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
-	304, // 225: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
-	234, // 226: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
-	305, // 227: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
-	17,  // 228: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
-	17,  // 229: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
-	75,  // 230: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
-	235, // 231: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
-	236, // 232: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	236, // 233: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
-	236, // 234: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	77,  // 235: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	245, // 236: carillon.v1.ListBansResponse.bans:type_name -> carillon.v1.GroupBan
-	248, // 237: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
-	253, // 238: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
-	78,  // 239: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	78,  // 240: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	78,  // 241: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	1,   // 242: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
-	266, // 243: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
-	78,  // 244: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
-	67,  // 245: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
-	269, // 246: carillon.v1.ListFeedResponse.known_runs:type_name -> carillon.v1.KnownRun
-	5,   // 247: carillon.v1.Author.join_rule:type_name -> carillon.v1.JoinRule
-	18,  // 248: carillon.v1.Author.state:type_name -> carillon.v1.FollowState
-	270, // 249: carillon.v1.FollowResponse.author:type_name -> carillon.v1.Author
-	270, // 250: carillon.v1.UnfollowResponse.author:type_name -> carillon.v1.Author
-	270, // 251: carillon.v1.GetAuthorResponse.author:type_name -> carillon.v1.Author
-	30,  // 252: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
-	93,  // 253: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	289, // 254: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
-	30,  // 255: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
-	93,  // 256: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
-	306, // 257: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
-	110, // 258: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
-	0,   // 259: carillon.v1.GetServerInfoResponse.reserved_kinds:type_name -> carillon.v1.ConversationKind
-	24,  // 260: carillon.v1.MethodPolicy.audit:type_name -> carillon.v1.MethodPolicy.AuditClass
-	25,  // 261: carillon.v1.MethodPolicy.console:type_name -> carillon.v1.MethodPolicy.ConsoleRole
-	29,  // 262: carillon.v1.MethodPolicy.rights:type_name -> carillon.v1.MethodPolicy.Rights
-	26,  // 263: carillon.v1.MethodPolicy.content:type_name -> carillon.v1.MethodPolicy.Content
-	27,  // 264: carillon.v1.MethodPolicy.quota:type_name -> carillon.v1.MethodPolicy.Quota
-	28,  // 265: carillon.v1.MethodPolicy.exempt:type_name -> carillon.v1.MethodPolicy.Exempt
-	307, // 266: carillon.v1.policy:extendee -> google.protobuf.MethodOptions
-	298, // 267: carillon.v1.policy:type_name -> carillon.v1.MethodPolicy
-	90,  // 268: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
-	116, // 269: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
-	119, // 270: carillon.v1.Chat.SendPartialMessage:input_type -> carillon.v1.SendPartialMessageRequest
-	121, // 271: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
-	123, // 272: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
-	125, // 273: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
-	128, // 274: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
-	130, // 275: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
-	132, // 276: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
-	135, // 277: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
-	137, // 278: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
-	139, // 279: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
-	142, // 280: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
-	144, // 281: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
-	146, // 282: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
-	149, // 283: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
-	162, // 284: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
-	157, // 285: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
-	159, // 286: carillon.v1.Chat.SearchPublicGroups:input_type -> carillon.v1.SearchPublicGroupsRequest
-	152, // 287: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
-	154, // 288: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
-	172, // 289: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
-	174, // 290: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
-	176, // 291: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
-	178, // 292: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
-	180, // 293: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
-	182, // 294: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
-	186, // 295: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
-	188, // 296: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
-	184, // 297: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
-	190, // 298: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
-	241, // 299: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
-	246, // 300: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
-	243, // 301: carillon.v1.Chat.ListBans:input_type -> carillon.v1.ListBansRequest
-	249, // 302: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
-	251, // 303: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
-	254, // 304: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
-	256, // 305: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
-	258, // 306: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
-	260, // 307: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
-	262, // 308: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
-	264, // 309: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
-	267, // 310: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
-	271, // 311: carillon.v1.Chat.Follow:input_type -> carillon.v1.FollowRequest
-	273, // 312: carillon.v1.Chat.Unfollow:input_type -> carillon.v1.UnfollowRequest
-	275, // 313: carillon.v1.Chat.AddFollowers:input_type -> carillon.v1.AddFollowersRequest
-	277, // 314: carillon.v1.Chat.RemoveFollowers:input_type -> carillon.v1.RemoveFollowersRequest
-	279, // 315: carillon.v1.Chat.ListFollowers:input_type -> carillon.v1.ListFollowersRequest
-	281, // 316: carillon.v1.Chat.ListFollowing:input_type -> carillon.v1.ListFollowingRequest
-	283, // 317: carillon.v1.Chat.GetAuthor:input_type -> carillon.v1.GetAuthorRequest
-	285, // 318: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
-	287, // 319: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
-	290, // 320: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
-	192, // 321: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
-	194, // 322: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
-	196, // 323: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
-	199, // 324: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
-	201, // 325: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
-	204, // 326: carillon.v1.Chat.CreateReport:input_type -> carillon.v1.CreateReportRequest
-	207, // 327: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
-	209, // 328: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
-	212, // 329: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
-	214, // 330: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
-	223, // 331: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
-	226, // 332: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
-	237, // 333: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
-	239, // 334: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
-	228, // 335: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
-	230, // 336: carillon.v1.Chat.SearchProfiles:input_type -> carillon.v1.SearchProfilesRequest
-	292, // 337: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
-	294, // 338: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
-	296, // 339: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
-	97,  // 340: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
-	117, // 341: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
-	120, // 342: carillon.v1.Chat.SendPartialMessage:output_type -> carillon.v1.SendPartialMessageResponse
-	122, // 343: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
-	124, // 344: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
-	126, // 345: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
-	129, // 346: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
-	131, // 347: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
-	133, // 348: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
-	136, // 349: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
-	138, // 350: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
-	140, // 351: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
-	143, // 352: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
-	145, // 353: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
-	147, // 354: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
-	151, // 355: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
-	168, // 356: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
-	158, // 357: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
-	160, // 358: carillon.v1.Chat.SearchPublicGroups:output_type -> carillon.v1.SearchPublicGroupsResponse
-	153, // 359: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
-	156, // 360: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
-	173, // 361: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
-	175, // 362: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
-	177, // 363: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
-	179, // 364: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
-	181, // 365: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
-	183, // 366: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
-	187, // 367: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
-	189, // 368: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
-	185, // 369: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
-	191, // 370: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
-	242, // 371: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
-	247, // 372: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
-	244, // 373: carillon.v1.Chat.ListBans:output_type -> carillon.v1.ListBansResponse
-	250, // 374: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
-	252, // 375: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
-	255, // 376: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
-	257, // 377: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
-	259, // 378: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
-	261, // 379: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
-	263, // 380: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
-	265, // 381: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
-	268, // 382: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
-	272, // 383: carillon.v1.Chat.Follow:output_type -> carillon.v1.FollowResponse
-	274, // 384: carillon.v1.Chat.Unfollow:output_type -> carillon.v1.UnfollowResponse
-	276, // 385: carillon.v1.Chat.AddFollowers:output_type -> carillon.v1.AddFollowersResponse
-	278, // 386: carillon.v1.Chat.RemoveFollowers:output_type -> carillon.v1.RemoveFollowersResponse
-	280, // 387: carillon.v1.Chat.ListFollowers:output_type -> carillon.v1.ListFollowersResponse
-	282, // 388: carillon.v1.Chat.ListFollowing:output_type -> carillon.v1.ListFollowingResponse
-	284, // 389: carillon.v1.Chat.GetAuthor:output_type -> carillon.v1.GetAuthorResponse
-	286, // 390: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
-	288, // 391: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
-	291, // 392: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
-	193, // 393: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
-	195, // 394: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
-	198, // 395: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
-	200, // 396: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
-	202, // 397: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
-	205, // 398: carillon.v1.Chat.CreateReport:output_type -> carillon.v1.CreateReportResponse
-	208, // 399: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
-	210, // 400: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
-	213, // 401: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
-	217, // 402: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
-	224, // 403: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
-	227, // 404: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
-	238, // 405: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
-	240, // 406: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
-	229, // 407: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
-	231, // 408: carillon.v1.Chat.SearchProfiles:output_type -> carillon.v1.SearchProfilesResponse
-	293, // 409: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
-	295, // 410: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
-	297, // 411: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
-	340, // [340:412] is the sub-list for method output_type
-	268, // [268:340] is the sub-list for method input_type
-	267, // [267:268] is the sub-list for extension type_name
-	266, // [266:267] is the sub-list for extension extendee
-	0,   // [0:266] is the sub-list for field type_name
+	5,   // 164: carillon.v1.ConversationSummary.join_rule:type_name -> carillon.v1.JoinRule
+	155, // 165: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
+	161, // 166: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
+	77,  // 167: carillon.v1.SearchPublicGroupsResponse.groups:type_name -> carillon.v1.Conversation
+	77,  // 168: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
+	232, // 169: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
+	13,  // 170: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
+	163, // 171: carillon.v1.SearchRequest.filter:type_name -> carillon.v1.SearchFilter
+	164, // 172: carillon.v1.SearchFilter.all_of:type_name -> carillon.v1.SearchFilters
+	164, // 173: carillon.v1.SearchFilter.any_of:type_name -> carillon.v1.SearchFilters
+	164, // 174: carillon.v1.SearchFilter.none_of:type_name -> carillon.v1.SearchFilters
+	165, // 175: carillon.v1.SearchFilter.attribute:type_name -> carillon.v1.AttributeFilter
+	167, // 176: carillon.v1.SearchFilter.sent:type_name -> carillon.v1.SentFilter
+	163, // 177: carillon.v1.SearchFilters.filters:type_name -> carillon.v1.SearchFilter
+	166, // 178: carillon.v1.AttributeFilter.range:type_name -> carillon.v1.AttributeRange
+	169, // 179: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
+	171, // 180: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
+	67,  // 181: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
+	170, // 182: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
+	75,  // 183: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
+	76,  // 184: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
+	74,  // 185: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
+	0,   // 186: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
+	66,  // 187: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	77,  // 188: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	77,  // 189: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	66,  // 190: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	77,  // 191: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	2,   // 192: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
+	77,  // 193: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
+	77,  // 194: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	77,  // 195: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	79,  // 196: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
+	232, // 197: carillon.v1.ListMembersResponse.profiles:type_name -> carillon.v1.Profile
+	73,  // 198: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
+	73,  // 199: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
+	197, // 200: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
+	73,  // 201: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
+	9,   // 202: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
+	73,  // 203: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
+	73,  // 204: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
+	14,  // 205: carillon.v1.CreateReportRequest.reason:type_name -> carillon.v1.ReportReason
+	203, // 206: carillon.v1.CreateReportRequest.unverified_texts:type_name -> carillon.v1.UnverifiedText
+	14,  // 207: carillon.v1.ReportCreated.reason:type_name -> carillon.v1.ReportReason
+	15,  // 208: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
+	73,  // 209: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
+	211, // 210: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
+	218, // 211: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
+	215, // 212: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
+	216, // 213: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
+	16,  // 214: carillon.v1.PushTarget.transport:type_name -> carillon.v1.PushTransport
+	219, // 215: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
+	22,  // 216: carillon.v1.PushResult.outcome:type_name -> carillon.v1.PushResult.Outcome
+	23,  // 217: carillon.v1.Notification.kind:type_name -> carillon.v1.Notification.Kind
+	0,   // 218: carillon.v1.Notification.conversation_kind:type_name -> carillon.v1.ConversationKind
+	221, // 219: carillon.v1.NotificationCreated.notification:type_name -> carillon.v1.Notification
+	225, // 220: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
+	233, // 221: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
+	232, // 222: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
+	232, // 223: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	232, // 224: carillon.v1.SearchProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	234, // 225: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
+	304, // 226: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
+	234, // 227: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
+	305, // 228: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
+	17,  // 229: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
+	17,  // 230: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
+	75,  // 231: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
+	235, // 232: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
+	236, // 233: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	236, // 234: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
+	236, // 235: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	77,  // 236: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	245, // 237: carillon.v1.ListBansResponse.bans:type_name -> carillon.v1.GroupBan
+	248, // 238: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
+	253, // 239: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
+	78,  // 240: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	78,  // 241: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	78,  // 242: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	1,   // 243: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
+	266, // 244: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
+	78,  // 245: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
+	67,  // 246: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
+	269, // 247: carillon.v1.ListFeedResponse.known_runs:type_name -> carillon.v1.KnownRun
+	5,   // 248: carillon.v1.Author.join_rule:type_name -> carillon.v1.JoinRule
+	18,  // 249: carillon.v1.Author.state:type_name -> carillon.v1.FollowState
+	270, // 250: carillon.v1.FollowResponse.author:type_name -> carillon.v1.Author
+	270, // 251: carillon.v1.UnfollowResponse.author:type_name -> carillon.v1.Author
+	270, // 252: carillon.v1.GetAuthorResponse.author:type_name -> carillon.v1.Author
+	30,  // 253: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
+	93,  // 254: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	289, // 255: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
+	30,  // 256: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
+	93,  // 257: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
+	306, // 258: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
+	110, // 259: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
+	0,   // 260: carillon.v1.GetServerInfoResponse.reserved_kinds:type_name -> carillon.v1.ConversationKind
+	24,  // 261: carillon.v1.MethodPolicy.audit:type_name -> carillon.v1.MethodPolicy.AuditClass
+	25,  // 262: carillon.v1.MethodPolicy.console:type_name -> carillon.v1.MethodPolicy.ConsoleRole
+	29,  // 263: carillon.v1.MethodPolicy.rights:type_name -> carillon.v1.MethodPolicy.Rights
+	26,  // 264: carillon.v1.MethodPolicy.content:type_name -> carillon.v1.MethodPolicy.Content
+	27,  // 265: carillon.v1.MethodPolicy.quota:type_name -> carillon.v1.MethodPolicy.Quota
+	28,  // 266: carillon.v1.MethodPolicy.exempt:type_name -> carillon.v1.MethodPolicy.Exempt
+	307, // 267: carillon.v1.policy:extendee -> google.protobuf.MethodOptions
+	298, // 268: carillon.v1.policy:type_name -> carillon.v1.MethodPolicy
+	90,  // 269: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
+	116, // 270: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
+	119, // 271: carillon.v1.Chat.SendPartialMessage:input_type -> carillon.v1.SendPartialMessageRequest
+	121, // 272: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
+	123, // 273: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
+	125, // 274: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
+	128, // 275: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
+	130, // 276: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
+	132, // 277: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
+	135, // 278: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
+	137, // 279: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
+	139, // 280: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
+	142, // 281: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
+	144, // 282: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
+	146, // 283: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
+	149, // 284: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
+	162, // 285: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
+	157, // 286: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
+	159, // 287: carillon.v1.Chat.SearchPublicGroups:input_type -> carillon.v1.SearchPublicGroupsRequest
+	152, // 288: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
+	154, // 289: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
+	172, // 290: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
+	174, // 291: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
+	176, // 292: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
+	178, // 293: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
+	180, // 294: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
+	182, // 295: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
+	186, // 296: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
+	188, // 297: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
+	184, // 298: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
+	190, // 299: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
+	241, // 300: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
+	246, // 301: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
+	243, // 302: carillon.v1.Chat.ListBans:input_type -> carillon.v1.ListBansRequest
+	249, // 303: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
+	251, // 304: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
+	254, // 305: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
+	256, // 306: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
+	258, // 307: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
+	260, // 308: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
+	262, // 309: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
+	264, // 310: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
+	267, // 311: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
+	271, // 312: carillon.v1.Chat.Follow:input_type -> carillon.v1.FollowRequest
+	273, // 313: carillon.v1.Chat.Unfollow:input_type -> carillon.v1.UnfollowRequest
+	275, // 314: carillon.v1.Chat.AddFollowers:input_type -> carillon.v1.AddFollowersRequest
+	277, // 315: carillon.v1.Chat.RemoveFollowers:input_type -> carillon.v1.RemoveFollowersRequest
+	279, // 316: carillon.v1.Chat.ListFollowers:input_type -> carillon.v1.ListFollowersRequest
+	281, // 317: carillon.v1.Chat.ListFollowing:input_type -> carillon.v1.ListFollowingRequest
+	283, // 318: carillon.v1.Chat.GetAuthor:input_type -> carillon.v1.GetAuthorRequest
+	285, // 319: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
+	287, // 320: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
+	290, // 321: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
+	192, // 322: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
+	194, // 323: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
+	196, // 324: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
+	199, // 325: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
+	201, // 326: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
+	204, // 327: carillon.v1.Chat.CreateReport:input_type -> carillon.v1.CreateReportRequest
+	207, // 328: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
+	209, // 329: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
+	212, // 330: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
+	214, // 331: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
+	223, // 332: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
+	226, // 333: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
+	237, // 334: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
+	239, // 335: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
+	228, // 336: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
+	230, // 337: carillon.v1.Chat.SearchProfiles:input_type -> carillon.v1.SearchProfilesRequest
+	292, // 338: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
+	294, // 339: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
+	296, // 340: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
+	97,  // 341: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
+	117, // 342: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
+	120, // 343: carillon.v1.Chat.SendPartialMessage:output_type -> carillon.v1.SendPartialMessageResponse
+	122, // 344: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
+	124, // 345: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
+	126, // 346: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
+	129, // 347: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
+	131, // 348: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
+	133, // 349: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
+	136, // 350: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
+	138, // 351: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
+	140, // 352: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
+	143, // 353: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
+	145, // 354: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
+	147, // 355: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
+	151, // 356: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
+	168, // 357: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
+	158, // 358: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
+	160, // 359: carillon.v1.Chat.SearchPublicGroups:output_type -> carillon.v1.SearchPublicGroupsResponse
+	153, // 360: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
+	156, // 361: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
+	173, // 362: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
+	175, // 363: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
+	177, // 364: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
+	179, // 365: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
+	181, // 366: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
+	183, // 367: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
+	187, // 368: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
+	189, // 369: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
+	185, // 370: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
+	191, // 371: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
+	242, // 372: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
+	247, // 373: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
+	244, // 374: carillon.v1.Chat.ListBans:output_type -> carillon.v1.ListBansResponse
+	250, // 375: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
+	252, // 376: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
+	255, // 377: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
+	257, // 378: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
+	259, // 379: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
+	261, // 380: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
+	263, // 381: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
+	265, // 382: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
+	268, // 383: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
+	272, // 384: carillon.v1.Chat.Follow:output_type -> carillon.v1.FollowResponse
+	274, // 385: carillon.v1.Chat.Unfollow:output_type -> carillon.v1.UnfollowResponse
+	276, // 386: carillon.v1.Chat.AddFollowers:output_type -> carillon.v1.AddFollowersResponse
+	278, // 387: carillon.v1.Chat.RemoveFollowers:output_type -> carillon.v1.RemoveFollowersResponse
+	280, // 388: carillon.v1.Chat.ListFollowers:output_type -> carillon.v1.ListFollowersResponse
+	282, // 389: carillon.v1.Chat.ListFollowing:output_type -> carillon.v1.ListFollowingResponse
+	284, // 390: carillon.v1.Chat.GetAuthor:output_type -> carillon.v1.GetAuthorResponse
+	286, // 391: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
+	288, // 392: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
+	291, // 393: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
+	193, // 394: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
+	195, // 395: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
+	198, // 396: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
+	200, // 397: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
+	202, // 398: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
+	205, // 399: carillon.v1.Chat.CreateReport:output_type -> carillon.v1.CreateReportResponse
+	208, // 400: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
+	210, // 401: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
+	213, // 402: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
+	217, // 403: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
+	224, // 404: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
+	227, // 405: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
+	238, // 406: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
+	240, // 407: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
+	229, // 408: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
+	231, // 409: carillon.v1.Chat.SearchProfiles:output_type -> carillon.v1.SearchProfilesResponse
+	293, // 410: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
+	295, // 411: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
+	297, // 412: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
+	341, // [341:413] is the sub-list for method output_type
+	269, // [269:341] is the sub-list for method input_type
+	268, // [268:269] is the sub-list for extension type_name
+	267, // [267:268] is the sub-list for extension extendee
+	0,   // [0:267] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_chat_proto_init() }
@@ -23708,6 +23797,7 @@ func file_carillon_v1_chat_proto_init() {
 		(*TextStyle_LinkUrl)(nil),
 		(*TextStyle_UserId)(nil),
 		(*TextStyle_CodeLanguage)(nil),
+		(*TextStyle_GroupId)(nil),
 	}
 	file_carillon_v1_chat_proto_msgTypes[2].OneofWrappers = []any{
 		(*Attachment_Image)(nil),
