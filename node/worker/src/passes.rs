@@ -1,4 +1,4 @@
-//! Runs passes: background work that reads all data of a node, or of the cluster.
+//! Runs passes: background work that reads all data of a node, or of the cluster (decision 0154).
 //!
 //! A pass over a terabyte takes days, and nodes restart more often. So a [`Pass`] only says how to
 //! make one *step* from a position. [`Passes::run`] does the rest: it keeps the schedule, stores the

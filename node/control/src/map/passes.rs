@@ -1,4 +1,4 @@
-//! The progress of passes.
+//! The progress of passes (decision 0154).
 //!
 //! A **pass** is background work that reads all data of a node, or of the cluster, such as the
 //! comparison of replicas. It can take days, so it stores its position. The meta group's leader runs

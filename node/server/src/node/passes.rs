@@ -1,4 +1,4 @@
-//! Decides which passes this node runs, and shows their progress.
+//! Decides which passes this node runs, and shows their progress (decision 0154).
 //!
 //! A *pass* is background work that reads all data of a node, or of the cluster. The meta group's leader
 //! runs those of the cluster, and records their progress in that group for the next leader. Each node
