@@ -11,8 +11,9 @@ done
 scripts/check/layers.py --check
 scripts/check/words.py
 git ls-files -z '*.md' | xargs -0 "$cache/bin/lychee" --offline --include-fragments --no-progress
-# Comments, error texts and alerts name pages, too.
-git grep --text -ohE 'docs/[A-Za-z0-9/_-]+\.md(#[a-z0-9_-]+)?' | sort -u | sed "s|.*|[page](<file://$PWD/&>)|" |
+# Comments, error texts and alerts name pages, too. The README also links to the pages of other projects.
+git grep --text -ohE 'docs/[A-Za-z0-9/_-]+\.md(#[a-z0-9_-]+)?' -- ':!README.md' | sort -u |
+    sed "s|.*|[page](<file://$PWD/&>)|" |
     "$cache/bin/lychee" --offline --include-fragments --no-progress --default-extension md -
 # Comments also name decisions by their numbers alone.
 numbers=$(git grep -IohiE '(decisions? |\()0[0-9]{3}\b' -- ':!tests/baseline' ':!*/released/*' | tr -dc '0-9\n' | sort -u)
