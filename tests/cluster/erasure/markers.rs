@@ -40,6 +40,7 @@ const UNMARKED: &[&str] = &[
     ".conversation_id",
     ".conversation_ids",
     ".device_id",
+    ".group_id",
     ".history_generation",
     ".invite_code",
     ".member_id",

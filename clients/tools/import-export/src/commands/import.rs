@@ -88,6 +88,8 @@ pub async fn import(
     cluster: &Cluster,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
+    // Only an API key adds members whose settings ask for an invitation.
+    let cluster = &cluster.for_backend();
     let format =
         twin!(arguments.from, SourceFormat => Format { Jsonl, Telegram, Slack, Mattermost });
     let omissions = &arguments.report.omissions()?;
