@@ -1,6 +1,5 @@
 """Uses a page as a person does: with mouse and keyboard events, not with calls of its scripts."""
 
-import contextlib
 import json
 import pathlib
 import struct
@@ -67,7 +66,14 @@ class Page(Window):
 
     def run(self, script: str) -> object:
         """Returns the value of a JavaScript expression, and waits for it if it is a promise."""
-        answer = self.command("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
+        options = {"expression": script, "returnByValue": True, "awaitPromise": True}
+        try:
+            answer = self.command("Runtime.evaluate", **options)
+        except AssertionError as error:
+            if "navigated or closed" not in str(error):
+                raise
+            # The document went away just then, so the script runs in the new one.
+            answer = self.command("Runtime.evaluate", **options)
         assert "exceptionDetails" not in answer, answer
         return answer["result"].get("value")
 
@@ -75,9 +81,6 @@ class Page(Window):
         """Opens a URL, or reloads the page, and waits for the new document."""
         self.run("window.isOld = true")
         self.command(*(["Page.navigate"] if url else ["Page.reload"]), **({"url": url} if url else {}))
-        # A script that runs just when the old document goes away gets an error.
-        with contextlib.suppress(AssertionError):
-            self.wait_for("!window.isOld", True)
         self.wait_for("!window.isOld && document.readyState", "complete")
 
     def resize(self, width: int, height: int, scale: float = 1) -> None:
@@ -98,7 +101,8 @@ class Page(Window):
             self.run(f"window.aim = {{ element: {found} }}; 0")
             for kind in ("mousePressed", "mouseReleased"):
                 self.command("Input.dispatchMouseEvent", type=kind, button="left", clickCount=1, **position)
-            if self.run("(aim => (window.aim = undefined, aim.isHit))(window.aim)"):
+            # A click that loads another document leaves no `aim`.
+            if self.run("(aim => (window.aim = undefined, aim?.isHit ?? !aim))(window.aim)"):
                 return
         raise AssertionError(f"{CLICK_TRIES_MAX} clicks missed {found}")
 

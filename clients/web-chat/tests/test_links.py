@@ -154,7 +154,7 @@ def test_group_names_become_links_that_survive_drafts_and_edits(alice, bob, visi
     bob.create_group("fff", alice)
     wait_until(lambda: alice.call("SearchPublicGroups", query=name).get("groups"), "the public group")
     page = in_group(visit, alice, team)
-    page.type(".carillon-input", "See #pla")
+    page.type(".carillon-input", "See #plan")
     page.shows(OPTIONS, "#Summer plans")
     page.check_accessibility()
     page.press("Enter")
