@@ -15,12 +15,6 @@
 //! split. The first request of a stream is never held. So heartbeats, which are streams of one
 //! request, are not delayed.
 //!
-//! Outdated requests: openraft takes a success as the answer to all requests that end at the same
-//! entry, also to later ones without entries. It then believes that the follower has confirmed the
-//! leader at the time of the latest, which is enough for a linearizable read. That is harmless only
-//! within the follower's lease. So the success of a much older request is ignored, and the success
-//! of the later request answers both.
-//!
 //! Invariants: in flight ≤ `IN_FLIGHT_MAX`, with consecutive sequence numbers. After an error, or a
 //! partial success that lacks entries of its request, the stream ends.
 
@@ -35,14 +29,14 @@ use carillon_types::ids::ShardId;
 use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::errors::{NetworkError, RPCError, Unreachable};
-use openraft::raft::StreamAppendResult;
+use openraft::raft::AppendError;
 use tokio::time::{Instant, Sleep};
 
 use crate::codec;
 use crate::frame::FrameKind;
 use crate::link::{Exchange, Link};
 use crate::options::GroupOptions;
-use crate::types::{AppendRequest, AppendResponse, Entry, LogId, TypeConfig};
+use crate::types::{AppendRequest, AppendResponse, AppendResult, Entry, LogId, TypeConfig};
 
 /// Maximum number of unanswered requests of one stream.
 /// At the limit the stream takes no request from openraft, so a slow follower cannot fill the link.
@@ -106,18 +100,6 @@ struct InFlight {
     /// The request has no entries and may never have been sent. The success of a later request
     /// answers it. Unlike `AppendStream::held`, this stays set after the request is sent.
     held: bool,
-    accepted_at: Instant,
-    /// A much later request ends at the same entry. Only the success of a later request answers it.
-    is_outdated: bool,
-}
-
-impl InFlight {
-    fn ignore_outdated_success(&mut self) {
-        let is_success = |response: &mut _| matches!(response, AppendResponse::Success);
-        if self.is_outdated {
-            self.response.take_if(is_success);
-        }
-    }
 }
 
 /// Whether other work waits until the followers have applied this entry.
@@ -131,8 +113,6 @@ fn is_awaited(entry: &Entry, timing: AppendTiming) -> bool {
 /// The times of a stream.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AppendTiming {
-    /// The age at which a request can be outdated. Shorter than the lease of a follower.
-    pub(crate) outdated_after: Duration,
     /// How long a commit index is held if no work waits for it.
     pub(crate) commit_hold: Duration,
     /// See [`GroupOptions::is_awaited`].
@@ -142,7 +122,6 @@ pub(crate) struct AppendTiming {
 impl AppendTiming {
     pub(crate) fn of(options: &GroupOptions) -> Self {
         Self {
-            outdated_after: options.heartbeat,
             is_awaited: options.is_awaited,
             commit_hold: if options.has_lazy_followers {
                 // Lazy followers may apply late. The hold still ends before the next heartbeat is
@@ -230,7 +209,7 @@ where
     }
 
     /// Returns the next response in the order of the requests, if it has arrived.
-    fn next_answer(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, Error>> {
+    fn next_answer(&mut self) -> Option<Result<AppendResult, Error>> {
         loop {
             let front = self.in_flight.front()?;
             if front.response.is_none() {
@@ -240,11 +219,11 @@ where
                     .find_map(|request| request.response.as_ref())?;
 
                 // An ordinary request gets its own response, so the later ones must wait for it.
-                if !front.held && !front.is_outdated {
+                if !front.held {
                     return None;
                 }
-                // The success of a later request implies that of a held or outdated one. After any
-                // other answer, the stream drops this request and reports only the later one.
+                // The success of a later request implies that of a held one. After any other
+                // answer, the stream drops this request and reports only the later one.
                 let success = matches!(answer, AppendResponse::Success);
                 match self.in_flight.front_mut() {
                     Some(front) if success => front.response = Some(AppendResponse::Success),
@@ -259,23 +238,23 @@ where
                 response,
                 ..
             } = self.in_flight.pop_front()?;
-            let response = response?;
-            if matches!(response, AppendResponse::Conflict) && previous.is_none() {
-                // openraft would panic on this response, because nothing can conflict with the
-                // start of the log.
-                self.done = true;
-                return Some(Err(unreachable(
-                    self.exchange.link(),
-                    "the follower reported a conflict at the start of the log",
-                )));
-            }
-
-            // The follower has taken only some entries, so the later requests do not continue its
-            // log.
-            let partial =
-                matches!(&response, AppendResponse::PartialSuccess(matching) if *matching != last);
-            let result = response.into_stream_result(previous, last);
-            self.done = partial || result.is_err();
+            let result = match (response?, previous) {
+                (AppendResponse::Success, _) => Ok(last),
+                (AppendResponse::PartialSuccess(matching), _) => Ok(matching),
+                (AppendResponse::HigherVote(vote), _) => Err(AppendError::HigherVote(vote)),
+                (AppendResponse::Conflict, Some(log_id)) => {
+                    Err(AppendError::Conflict { log_id, hint: None })
+                }
+                (AppendResponse::Conflict, None) => {
+                    self.done = true;
+                    return Some(Err(unreachable(
+                        self.exchange.link(),
+                        "the follower reported a conflict at the start of the log",
+                    )));
+                }
+            };
+            // Unless the follower has taken all entries, the later requests do not continue its log.
+            self.done = !matches!(result, Ok(matching) if matching == last);
             return Some(Ok(result));
         }
     }
@@ -301,7 +280,6 @@ where
                 unreachable(&link, "the node answered a request that was not sent")
             })?;
             waiting.response = Some(response);
-            waiting.ignore_outdated_success();
         }
         Ok(())
     }
@@ -320,24 +298,12 @@ where
         // The sequence number 0 is the stream's first request, which may be a heartbeat.
         let held = request.entries.is_empty() && sequence > 0;
 
-        // A success of a much older request must not count as an answer to this one.
-        let accepted_at = Instant::now();
-        let earlier = self.in_flight.iter_mut().rev();
-
-        // Requests that end at the same entry are adjacent, because the stream only moves forward.
-        for earlier in earlier.take_while(|earlier| earlier.last == last) {
-            earlier.is_outdated = accepted_at - earlier.accepted_at > self.timing.outdated_after;
-            earlier.ignore_outdated_success();
-        }
-
         self.in_flight.push_back(InFlight {
             sequence,
             previous,
             last,
             response: None,
             held,
-            accepted_at,
-            is_outdated: false,
         });
 
         if held {
@@ -349,7 +315,7 @@ where
                     Some(_) => COMMIT_HOLD,
                     None => self.timing.commit_hold,
                 };
-                self.hold.as_mut().reset(accepted_at + hold);
+                self.hold.as_mut().reset(Instant::now() + hold);
                 self.hold_armed = true;
             }
             return Ok(());
@@ -374,10 +340,7 @@ where
         Ok(())
     }
 
-    fn poll(
-        &mut self,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<StreamAppendResult<TypeConfig>, Error>>> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<AppendResult, Error>>> {
         loop {
             if let Some(answer) = self.next_answer() {
                 return Poll::Ready(Some(answer));
@@ -418,7 +381,7 @@ impl<S> Stream for AppendStream<S>
 where
     S: Stream<Item = AppendRequest> + Unpin + Send + 'static,
 {
-    type Item = Result<StreamAppendResult<TypeConfig>, Error>;
+    type Item = Result<AppendResult, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if self.done {
@@ -434,51 +397,14 @@ where
 
 #[cfg(test)]
 mod tests {
-    use bytes::{BufMut as _, BytesMut};
     use carillon_types::ids::NodeId;
-    use futures_util::FutureExt as _;
 
     use super::*;
     use crate::link::LINK_BUFFER_BYTES_DEFAULT;
-    use crate::types::{Payload, ReplicaNode, Vote};
-
-    /// Sends two requests that end at the same entry, with a pause. The follower confirms one after
-    /// the other. Returns how many successes the stream yields each time.
-    async fn successes(outdated_after: Duration) -> [usize; 2] {
-        let link = Link::new(NodeId(2), LINK_BUFFER_BYTES_DEFAULT);
-        let _connection = link.open();
-        let (requests, mut input) = tokio::sync::mpsc::unbounded_channel();
-        let input = futures_util::stream::poll_fn(move |cx| input.poll_recv(cx));
-        let timing = AppendTiming {
-            outdated_after,
-            commit_hold: COMMIT_HOLD,
-            is_awaited: |_| false,
-        };
-        let mut stream = AppendStream::new(&link, ShardId(1), 2, timing, input);
-        for _ in 0..2 {
-            let request = AppendRequest {
-                vote: Vote::new(1, 1),
-                prev_log_id: None,
-                entries: Vec::new(),
-                leader_commit: None,
-            };
-            requests.send(request).unwrap();
-            assert!(stream.next().now_or_never().is_none());
-            tokio::time::sleep(COMMIT_HOLD).await;
-        }
-        [0, 1].map(|sequence| {
-            let mut body = BytesMut::new();
-            body.put_u8(ANSWERED);
-            codec::put_u64(&mut body, sequence);
-            codec::put_append_response(&mut body, &AppendResponse::Success);
-            link.on_response(stream.exchange.correlation(), body.freeze());
-            let answers = std::iter::from_fn(|| stream.next().now_or_never().flatten());
-            answers.filter(|answer| matches!(answer, Ok(Ok(_)))).count()
-        })
-    }
+    use crate::types::{Membership, Payload, Vote};
 
     /// The time after which a follower learns that an entry with this payload is committed.
-    async fn commit_delay(payload: EntryPayload<Payload, u64, ReplicaNode>) -> Duration {
+    async fn commit_delay(payload: EntryPayload<Payload, Membership>) -> Duration {
         let link = Link::new(NodeId(2), LINK_BUFFER_BYTES_DEFAULT);
         let mut packets = link.open();
         let log_id = LogId::new(Vote::new(1, 1).leader_id, 1);
@@ -510,11 +436,5 @@ mod tests {
         let ordinary = EntryPayload::Normal(Payload(Bytes::new()));
         assert!(commit_delay(ordinary).await >= Duration::from_millis(100));
         assert!(commit_delay(EntryPayload::Blank).await < 2 * COMMIT_HOLD);
-    }
-
-    #[tokio::test]
-    async fn late_success_does_not_confirm_the_leader_for_a_later_request() {
-        assert_eq!(successes(Duration::MAX).await, [1, 1]);
-        assert_eq!(successes(COMMIT_HOLD / 2).await, [0, 2]);
     }
 }

@@ -246,6 +246,10 @@ pub(crate) fn get_membership(buffer: &mut Bytes) -> Result<Membership> {
         let node = u64_of(buffer, "member")?;
         nodes.insert(id, ReplicaNode { node });
     }
+    // No majority of an empty set could ever confirm anything.
+    if voters.iter().any(BTreeSet::is_empty) {
+        return Err(CodecError::Membership);
+    }
     Membership::new(voters, nodes).map_err(|_| CodecError::Membership)
 }
 

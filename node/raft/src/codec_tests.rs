@@ -213,3 +213,16 @@ fn membership_without_nodes_is_rejected() {
         CodecError::Membership
     );
 }
+
+#[test]
+fn membership_with_an_empty_set_of_voters_is_rejected() {
+    let bytes = encoded(|buffer| {
+        [1, 0, 0]
+            .into_iter()
+            .for_each(|count| put_count(buffer, count))
+    });
+    assert_eq!(
+        get_membership(&mut bytes.clone()).unwrap_err(),
+        CodecError::Membership
+    );
+}

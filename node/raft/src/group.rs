@@ -5,7 +5,7 @@
 //! current leader, `control` changes of leader and members. `maintenance` flushes, purges and
 //! installs snapshots, `entries` reads the log, `status` reports the state. `step_down` ends a
 //! leadership whose followers answer too late. `divergence` stops a replica whose leader has lost
-//! committed entries. `pacing` triggers heartbeats and parks ticks.
+//! committed entries. `pacing` triggers heartbeats.
 //!
 //! The *machine* is the shard's state, to which committed entries are applied. A *flush* makes it
 //! durable, and a *purge* then deletes the start of the log. A leader's *lease* is the time after a
@@ -14,8 +14,7 @@
 //! Invariants:
 //! - purged ≤ flushed ≤ applied ≤ committed ≤ stored.
 //! - A replica id is never reused.
-//! - Linearizable reads never rely on a lease, because a follower does not remember the lease after
-//!   a restart.
+//! - Linearizable reads never rely on a lease, because a forced election ignores it.
 
 mod control;
 mod divergence;
@@ -251,7 +250,10 @@ impl Group {
             machine,
         )
         .await
-        .map_err(|fatal| stopped(shard, &fatal))?;
+        .map_err(|error| match error {
+            RaftError::APIError(error) => GroupError::Config(error.to_string()),
+            RaftError::Fatal(fatal) => stopped(shard, &fatal),
+        })?;
 
         // Start the background tasks. They are aborted when the last handle is dropped.
         let (leadership, watching) = leadership::spawn_watcher(me, &raft, &progress);
@@ -271,7 +273,7 @@ impl Group {
             options.election_timeout_max,
             options.heartbeat,
         );
-        let pacing = pacing::spawn(me, raft.clone(), &options);
+        let pacing = pacing::spawn(me, raft.clone(), leadership.clone(), options.heartbeat);
 
         let inner = Inner {
             shard,
@@ -429,11 +431,10 @@ impl Group {
     /// process must end.
     pub async fn stopped(&self) -> String {
         use openraft::async_runtime::WatchReceiver;
-        // The server metrics close with the Raft core. The full ones would wake this task several
-        // times for each entry.
-        let mut server = self.inner.raft.server_metrics();
+        // This channel closes with the Raft core. openraft's metrics would wake the task for each entry.
+        let mut leadership = self.leadership();
         let core_stopped = async {
-            while server.changed().await.is_ok() {}
+            while leadership.changed().await.is_ok() {}
             let metrics = self.inner.raft.metrics();
             let state = metrics.borrow_watched().running_state.clone();
             match state {

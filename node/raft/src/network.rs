@@ -19,7 +19,7 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
-use openraft::raft::{SnapshotResponse, StreamAppendResult, TransferLeaderResponse};
+use openraft::raft::{SnapshotResponse, TransferLeaderResponse};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RaftNetworkFactory};
 
@@ -31,8 +31,8 @@ use crate::frame::FrameKind;
 use crate::link::{Link, Links};
 use crate::machine::{SnapshotContent, SnapshotData};
 use crate::types::{
-    AppendRequest, RaftReplica, ReplicaNode, TransferRequest, TypeConfig, Vote, VoteRequest,
-    VoteResponse,
+    AppendRequest, AppendResult, RaftReplica, ReplicaNode, TransferRequest, TypeConfig, Vote,
+    VoteRequest, VoteResponse,
 };
 
 /// A snapshot that a leader needs to send to another replica.
@@ -113,11 +113,12 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 type Error = RPCError<TypeConfig>;
 
 impl Client {
-    /// Sends a request and returns the body of the response.
-    /// It needs no timeout: openraft applies its own to votes and transfers.
+    /// Sends a request and returns the body of the response. It gives up at the time limit of
+    /// `option`, because openraft would wait for a stuck group as long as the link lives.
     async fn call(
         &self,
         kind: FrameKind,
+        option: &RPCOption,
         write: impl FnOnce(&mut BytesMut),
     ) -> Result<Bytes, Error> {
         let to = self.to.replica.0;
@@ -125,8 +126,9 @@ impl Client {
             codec::put_u64(buffer, to);
             write(buffer);
         });
-        let body = request
+        let body = tokio::time::timeout(option.hard_ttl(), request)
             .await
+            .map_err(|_| unreachable(&self.link, "the replica did not answer in time"))?
             .map_err(|lost| unreachable(&self.link, &lost.to_string()))?;
         response_body(&self.link, body)
     }
@@ -134,10 +136,20 @@ impl Client {
     async fn request_vote(
         &self,
         kind: FrameKind,
-        request: VoteRequest,
+        rpc: &openraft::raft::VoteRequest<TypeConfig>,
+        option: &RPCOption,
     ) -> Result<VoteResponse, Error> {
+        // Voters ignore the lease for a transfer, so a forced election claims to be one.
+        let is_forced = kind == FrameKind::VOTE && self.forced.is(rpc.vote.leader_id.term);
+        let request = VoteRequest {
+            vote: rpc.vote,
+            last_log_id: rpc.last_log_id,
+            leadership_transfer: rpc.leadership_transfer_from.is_some() || is_forced,
+        };
         let mut body = self
-            .call(kind, |buffer| codec::put_vote_request(buffer, &request))
+            .call(kind, option, |buffer| {
+                codec::put_vote_request(buffer, &request)
+            })
             .await?;
         codec::get_vote_response(&mut body)
             .map_err(|error| unreachable(&self.link, &error.to_string()))
@@ -149,14 +161,12 @@ impl NetStreamAppend<TypeConfig> for Client {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> RaftFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, Error>>, Error>>
+    ) -> RaftFuture<'s, Result<BoxStream<'s, Result<AppendResult, Error>>, Error>>
     where
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
         self.link.count_append_stream();
-        // Returns a stream even while the link is down. openraft waits for its back-off inside
-        // `input`, so an error before `input` is polled would cause an endless loop of immediate
-        // retries.
+        // While the link is down, the stream yields the error.
         let stream: BoxStream<'s, _> = Box::pin(AppendStream::new(
             &self.link,
             self.shard,
@@ -171,25 +181,23 @@ impl NetStreamAppend<TypeConfig> for Client {
 impl NetVote<TypeConfig> for Client {
     async fn vote(
         &mut self,
-        mut rpc: VoteRequest,
-        _option: RPCOption,
+        rpc: openraft::raft::VoteRequest<TypeConfig>,
+        option: RPCOption,
     ) -> Result<VoteResponse, Error> {
-        // Voters ignore the lease for a request with this flag, so a forced election borrows it.
-        rpc.leadership_transfer |= self.forced.is(rpc.vote.leader_id.term);
-        self.request_vote(FrameKind::VOTE, rpc).await
+        self.request_vote(FrameKind::VOTE, &rpc, &option).await
     }
 
     async fn pre_vote(
         &mut self,
-        rpc: VoteRequest,
-        _option: RPCOption,
+        rpc: openraft::raft::VoteRequest<TypeConfig>,
+        option: RPCOption,
     ) -> Result<VoteResponse, Error> {
         // A replica that *defers* elections leaves them to the others for a while. An election
         // begins only after a majority has granted its pre-vote, so dropping that prevents it.
         if self.deferral.drops_pre_vote(Instant::now()) {
             return Err(unreachable(&self.link, "this replica defers elections"));
         }
-        self.request_vote(FrameKind::PRE_VOTE, rpc).await
+        self.request_vote(FrameKind::PRE_VOTE, &rpc, &option).await
     }
 }
 
@@ -199,10 +207,10 @@ impl NetTransferLeader<TypeConfig> for Client {
     async fn transfer_leader(
         &mut self,
         request: TransferRequest,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, Error> {
         let mut body = self
-            .call(FrameKind::TRANSFER, |buffer| {
+            .call(FrameKind::TRANSFER, &option, |buffer| {
                 codec::put_transfer_request(buffer, &request)
             })
             .await?;

@@ -166,25 +166,14 @@ impl GroupOptions {
         )
     }
 
-    /// Returns how long after an acknowledged append no heartbeat is needed. openraft requires
-    /// `heartbeat + this + a tick (heartbeat × 13/64) < election_timeout_min`.
-    fn heartbeat_suppressed_for(&self) -> Duration {
-        let tick = self.heartbeat * 13 / 64;
-        let room = self
-            .election_timeout_min
-            .saturating_sub(self.heartbeat + tick + Duration::from_millis(1));
-        // Two thirds is the intended value. `validate` demands an election timeout of three
-        // heartbeats, so `room` is larger for all valid options.
-        (self.heartbeat * 2 / 3).min(room)
-    }
-
     pub(crate) fn config(&self) -> Result<Config, openraft::ConfigError> {
         Config {
             cluster_name: "carillon".to_owned(),
             heartbeat_interval: millis(self.heartbeat),
             election_timeout_min: millis(self.election_timeout_min),
             election_timeout_max: millis(self.election_timeout_max),
-            heartbeat_min_interval: Some(millis(self.heartbeat_suppressed_for())),
+            // For this time after an acknowledged append, a follower needs no heartbeat.
+            heartbeat_min_interval: Some(millis(self.heartbeat * 2 / 3)),
             install_snapshot_timeout: millis(self.snapshot_timeout),
             max_payload_entries: APPEND_ENTRIES_MAX,
             max_append_entries: Some(LOG_WRITE_ENTRIES_MAX),
@@ -199,11 +188,13 @@ impl GroupOptions {
             // A replica asks before it raises its term. So one that was cut off does not depose a
             // working leader when it returns.
             enable_pre_vote: Some(true),
-            // Disabled, because a restarted leader would trust its old vote and lease.
+            // Disabled, because a restarted leader would campaign at once, and depose its successor.
             enable_leader_restore: Some(false),
             // A replica that has lost entries must not go on. It rejoins under a new id.
             allow_log_reversion: Some(false),
-            backoff: UNREACHABLE_BACKOFF.to_owned(),
+            backoff: Some(UNREACHABLE_BACKOFF.to_owned()),
+            // The ticks only send heartbeats, which `group/pacing.rs` triggers on the timer grid.
+            enable_tick: false,
             ..Config::default()
         }
         .validate()

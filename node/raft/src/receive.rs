@@ -19,6 +19,8 @@ use carillon_types::ids::ShardId;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::AppendError;
 
 use crate::append::{
     ANSWERED, DISK_FULL, GROUP_STOPPED, MALFORMED, SNAPSHOT_REQUIRED, UNKNOWN_REPLICA,
@@ -28,7 +30,7 @@ use crate::frame::{Frame, FrameError, FrameKind, next_frame};
 use crate::group::Group;
 use crate::link::{Link, LinkEpoch};
 use crate::machine::Raft;
-use crate::types::Entry;
+use crate::types::{AppendResponse, Entry};
 
 /// Maximum number of requests of a connection that wait for their groups. At the limit the receiver
 /// stops reading. Groups answer appends without the peer's help (they wait only for the local
@@ -265,7 +267,12 @@ async fn append(group: Group, answer: Answer, mut body: Bytes, accepts_commands:
     }
 
     match group.raft().append_entries(request).await {
-        Ok(response) => answer.send(|buffer| {
+        Ok(result) => answer.send(|buffer| {
+            let response = match result {
+                Ok(_) => AppendResponse::Success,
+                Err(AppendError::Conflict { .. }) => AppendResponse::Conflict,
+                Err(AppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote),
+            };
             buffer.put_u8(ANSWERED);
             // The leader numbers its appends, and finds by this number which one is answered.
             codec::put_u64(buffer, sequence);
@@ -279,6 +286,15 @@ async fn vote(raft: Raft, answer: Answer, mut body: Bytes, pre_vote: bool) {
     let request = match codec::get_vote_request(&mut body) {
         Ok(request) => request,
         Err(error) => return answer.malformed(error),
+    };
+    // openraft ignores a lease only for a request that names the vote of that lease's leader. The
+    // link has only a flag, which stands for the leader of the previous term.
+    let followed = raft.metrics().borrow_watched().vote;
+    let is_previous = followed.leader_id.term.checked_add(1) == Some(request.vote.leader_id.term);
+    let request = openraft::raft::VoteRequest {
+        vote: request.vote,
+        last_log_id: request.last_log_id,
+        leadership_transfer_from: (request.leadership_transfer && is_previous).then_some(followed),
     };
     let response = if pre_vote {
         raft.pre_vote(request).await

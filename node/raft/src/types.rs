@@ -92,7 +92,9 @@ impl RaftTypeConfig for TypeConfig {
     // replica ids. So a `LogPosition` names the leader, too.
     type LeaderId = LeaderId<u64, u64>;
     type Vote = openraft::Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Payload, u64, ReplicaNode>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, ReplicaNode>;
+    type Payload = EntryPayload<Payload, Membership>;
     type Entry = openraft::Entry<Self::LeaderId, Self::Payload>;
     type AsyncRuntime = openraft_rt_tokio::TokioRuntime;
     type Responder<T>
@@ -113,10 +115,31 @@ pub(crate) type Membership = openraft::Membership<u64, ReplicaNode>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
-pub(crate) type AppendResponse = openraft::raft::AppendEntriesResponse<TypeConfig>;
-pub(crate) type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;
 pub(crate) type VoteResponse = openraft::raft::VoteResponse<TypeConfig>;
 pub(crate) type TransferRequest = openraft::raft::TransferLeaderRequest<TypeConfig>;
+
+/// A follower's answer to an append request, as links carry it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum AppendResponse {
+    /// The follower has all entries of the request.
+    Success,
+    /// The follower has the entries through this one. Nodes decode it, but none sends it.
+    PartialSuccess(Option<LogId>),
+    /// The follower lacks the entry before those of the request.
+    Conflict,
+    /// The follower has a higher vote than the sender.
+    HigherVote(Vote),
+}
+
+/// A request for a vote or a pre-vote, as links carry it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct VoteRequest {
+    pub(crate) vote: Vote,
+    pub(crate) last_log_id: Option<LogId>,
+    /// The leader of the previous term has handed over, or has died. So its lease does not count.
+    pub(crate) leadership_transfer: bool,
+}
 
 /// Converts an openraft log id to a log position.
 pub(crate) fn position_of(log_id: &LogId) -> LogPosition {
@@ -154,7 +177,7 @@ pub(crate) fn voters(membership: &Membership) -> Vec<RaftReplica> {
 /// Returns the members that receive the log but do not vote.
 pub(crate) fn learners(membership: &Membership) -> Vec<RaftReplica> {
     membership
-        .learner_ids()
+        .non_write_voter_ids()
         .filter_map(|id| membership.get_node(&id).map(|node| member(id, node)))
         .collect()
 }

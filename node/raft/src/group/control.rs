@@ -281,9 +281,8 @@ impl Group {
     /// false and does nothing if the leader is not on that node or this replica is not a voter.
     ///
     /// A *lease* is the time in which followers vote for no other replica than their leader. Do not
-    /// call this for a node that may still run. Its leader may take a follower's answer as up to
-    /// one heartbeat newer than it is, which is safe only while leases hold. It could then serve a
-    /// stale read. If several replicas survive, one of them should call this first, or they split
+    /// call this for a node that may still run. Its leader would still trust its lease, and could
+    /// serve a stale read. If several replicas survive, one of them should call this first, or they split
     /// the vote.
     ///
     /// # Errors
@@ -417,6 +416,12 @@ impl Group {
             ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
                 MembershipError::InProgress { shard }
             }
+            ClientWriteError::ChangeMembershipError(
+                ChangeMembershipError::UncommittedLeaderLog(_),
+            ) => MembershipError::NotLeader {
+                shard,
+                leader: None,
+            },
             ClientWriteError::ChangeMembershipError(error) => MembershipError::Rejected {
                 shard,
                 reason: error.to_string(),

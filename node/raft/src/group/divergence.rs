@@ -72,7 +72,7 @@ mod tests {
 
     use super::{Group, LogId, Vote};
     use crate::suite_tests::InMemoryMachine;
-    use crate::types::{AppendRequest, Entry, VoteRequest, log_id_of};
+    use crate::types::{AppendRequest, Entry, log_id_of};
     use crate::{
         GroupOptions, LINK_BUFFER_BYTES_DEFAULT, Links, LogRecord, OutgoingSnapshot, RaftReplica,
         SnapshotSender,
@@ -129,15 +129,15 @@ mod tests {
             entries: (0..=3).map(blank).collect(),
             leader_commit: committed,
         };
-        assert!(raft.append_entries(append).await.unwrap().is_success());
+        assert!(raft.append_entries(append).await.unwrap().is_ok());
 
         // Replica 3 has lost the last two entries, and has got another in term 2.
         let (vote, other) = (Vote::new(3, 3), log_id(2, 2, 2));
-        let request = VoteRequest {
+        let request = openraft::raft::VoteRequest {
             vote,
             last_log_id: Some(other),
             // Otherwise the lease of replica 2 would have to end first.
-            leadership_transfer: true,
+            leadership_transfer_from: Some(Vote::new_committed(1, 2)),
         };
         assert!(raft.vote(request).await.unwrap().vote_granted);
         let wait = raft.wait(PATIENCE);

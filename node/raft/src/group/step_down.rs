@@ -3,9 +3,8 @@
 //! The *lease* is the time for which a majority's answer confirms a leader. In this state the group
 //! would keep a leader that accepts nothing, so the leader hands over to another voter.
 //!
-//! Without an answer within its lease, a leader rejects all proposals. openraft also ignores the
-//! answer to a heartbeat after one heartbeat interval. The followers still get the heartbeats, so
-//! they elect no other leader. openraft's `quorum_loss_probe_interval` would end this, too, but it
+//! Without an answer within its lease, a leader rejects all proposals. The followers still get its
+//! heartbeats, so they elect no other leader. openraft's `quorum_loss_probe_interval` would end this, too, but it
 //! turns each pause of a little more than the lease into an election.
 
 use std::sync::Arc;
