@@ -228,8 +228,10 @@ impl Group {
                 .map_err(|error| GroupError::Config(error.to_string()))?,
         );
 
-        let (machine, progress) = StateMachine::new(machine, options.skipped.clone())
-            .map_err(|source| GroupError::Record { shard, source })?;
+        let shard_log = ShardLog::new(log.clone());
+        let (machine, progress) =
+            StateMachine::new(machine, shard_log.clone(), options.skipped.clone())
+                .map_err(|source| GroupError::Record { shard, source })?;
         check_log_continues_state(shard, &log, &progress)?;
 
         let forced = Arc::new(ForcedElection::default());
@@ -242,18 +244,12 @@ impl Group {
             deferral: Arc::clone(&deferral),
             timing: AppendTiming::of(&options),
         };
-        let raft = Raft::new(
-            me.replica.0,
-            config,
-            network,
-            ShardLog::new(log.clone()),
-            machine,
-        )
-        .await
-        .map_err(|error| match error {
-            RaftError::APIError(error) => GroupError::Config(error.to_string()),
-            RaftError::Fatal(fatal) => stopped(shard, &fatal),
-        })?;
+        let raft = Raft::new(me.replica.0, config, network, shard_log, machine)
+            .await
+            .map_err(|error| match error {
+                RaftError::APIError(error) => GroupError::Config(error.to_string()),
+                RaftError::Fatal(fatal) => stopped(shard, &fatal),
+            })?;
 
         // Start the background tasks. They are aborted when the last handle is dropped.
         let (leadership, watching) = leadership::spawn_watcher(me, &raft, &progress);

@@ -25,6 +25,8 @@
 //! - A leader without a majority returns `NotReady`, and a discarded entry returns `Unknown`
 //!   (`group`).
 //! - A replica stops if its leader contradicts a committed entry (`group::divergence`).
+//! - Committed entries wait for the machine without their large payloads (`log`).
+//! - Votes and transfers have a time limit (`network`).
 //! - Received payloads are copied out of their packets (`codec`).
 //! - Reads ask a majority. Reads by lease document what they may miss (`group::read`).
 

@@ -5,6 +5,9 @@
 //! Votes and entries enter the engine's single queue in openraft's order, so they become durable in
 //! that order. After a failure the log rejects all requests and the node ends its process. This
 //! module only returns the error to openraft, which stops the group.
+//!
+//! openraft holds up to 2,048 committed entries for a machine that lags, whatever their size. So it
+//! gets them without their large payloads, and the machine reads each of these when it applies it.
 
 use std::fmt::Debug;
 use std::io;
@@ -14,15 +17,17 @@ use bytes::{Bytes, BytesMut};
 use carillon_log::{EntryDecodeError, GroupLog, LogEntry, LogError};
 use futures_util::Stream;
 use openraft::storage::{IOFlushed, RaftLogStorage};
-use openraft::{LogState, OptionalSend, RaftLogReader};
+use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 
 use crate::codec;
-use crate::types::{Entry, LogId, TypeConfig, Vote};
+use crate::types::{Entry, LogId, Payload, TypeConfig, Vote};
 
 /// Maximum bytes of entries that one read for replication or applying returns. A single larger
 /// entry is returned alone.
 const READ_BYTES_MAX: u64 = 1 << 20;
+/// Maximum size of a payload that waits in memory for the machine: 16 MiB for all of a replica.
+const WAITING_PAYLOAD_BYTES_MAX: usize = 8 << 10;
 /// Number of bytes after which an append continues with another call to the engine.
 /// The engine rejects a call above 512 MiB, and limits its queue only between calls.
 const APPEND_BYTES_TARGET: usize = 4 << 20;
@@ -56,11 +61,9 @@ impl LogEntry for LogRecord {
     fn weight_bytes(&self) -> usize {
         ENTRY_OVERHEAD_BYTES
             + match &self.0.payload {
-                openraft::EntryPayload::Blank => 0,
-                openraft::EntryPayload::Normal(payload) => payload.0.len(),
-                openraft::EntryPayload::Membership(membership) => {
-                    membership.nodes().count() * MEMBER_BYTES
-                }
+                EntryPayload::Blank => 0,
+                EntryPayload::Normal(payload) => payload.0.len(),
+                EntryPayload::Membership(membership) => membership.nodes().count() * MEMBER_BYTES,
             }
     }
 }
@@ -100,6 +103,18 @@ impl ShardLog {
         Ok(records.into_iter().map(|record| record.0).collect())
     }
 
+    /// Returns the entry with the payload that `entries_stream` may have left out.
+    pub(crate) fn with_payload(&self, entry: Entry) -> io::Result<Entry> {
+        if !matches!(&entry.payload, EntryPayload::Normal(payload) if payload.0.is_empty()) {
+            return Ok(entry);
+        }
+        let log_id = entry.log_id;
+        let stored = self.limited(log_id.index, log_id.index + 1)?.pop();
+        stored
+            .filter(|stored| stored.log_id == log_id)
+            .ok_or_else(|| io::Error::other(format!("the log lacks the committed entry {log_id}")))
+    }
+
     /// Runs an operation of the log engine and waits until it is durable.
     async fn durable(
         &self,
@@ -122,6 +137,16 @@ impl ShardLog {
         self.durable(|done| self.group.append(vec![LogRecord(entry)], done))
             .await
     }
+}
+
+/// Empties a large payload. [`ShardLog::with_payload`] reads it again.
+fn without_large_payload(mut entry: Entry) -> Entry {
+    if let EntryPayload::Normal(payload) = &mut entry.payload
+        && payload.0.len() > WAITING_PAYLOAD_BYTES_MAX
+    {
+        *payload = Payload(Bytes::new());
+    }
+    entry
 }
 
 /// Converts range bounds to a half-open range of indexes.
@@ -160,7 +185,8 @@ impl RaftLogReader<TypeConfig> for ShardLog {
         self.limited(start, end)
     }
 
-    /// Reads in steps of limited size instead of the whole range at once.
+    /// Reads entries for the machine, in steps of limited size and without their large payloads.
+    /// openraft uses this stream for nothing else.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -173,7 +199,7 @@ impl RaftLogReader<TypeConfig> for ShardLog {
         let mut next = start;
         let mut read = Vec::new().into_iter();
         let mut ended = false;
-        futures_util::stream::iter(std::iter::from_fn(move || {
+        let entries = std::iter::from_fn(move || {
             if let Some(entry) = read.next() {
                 return Some(Ok(entry));
             }
@@ -192,7 +218,8 @@ impl RaftLogReader<TypeConfig> for ShardLog {
                     Some(Err(error))
                 }
             }
-        }))
+        });
+        futures_util::stream::iter(entries.map(|entry| entry.map(without_large_payload)))
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

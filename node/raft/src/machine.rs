@@ -29,6 +29,7 @@ use tokio::sync::watch;
 
 use crate::applied::AppliedRecord;
 use crate::codec::CodecError;
+use crate::log::ShardLog;
 use crate::options::SkippedEntries;
 use crate::output::Output;
 use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
@@ -172,6 +173,8 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 pub(crate) struct StateMachine {
     machine: Box<dyn Machine>,
+    /// Has the large payloads, which openraft does not get.
+    log: ShardLog,
     record: AppliedRecord,
     progress: Progress,
     skipped: SkippedEntries,
@@ -189,6 +192,7 @@ fn record_of(machine: &dyn Machine) -> Result<AppliedRecord, CodecError> {
 impl StateMachine {
     pub(crate) fn new(
         machine: Box<dyn Machine>,
+        log: ShardLog,
         skipped: SkippedEntries,
     ) -> Result<(StateMachine, Progress), CodecError> {
         let record = record_of(&*machine)?;
@@ -203,6 +207,7 @@ impl StateMachine {
         Ok((
             StateMachine {
                 machine,
+                log,
                 record,
                 progress: progress.clone(),
                 skipped,
@@ -368,7 +373,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             if is_proposal && self.skipped.contains(&entry.log_id) {
                 entry.payload = EntryPayload::Blank;
             }
-            batch.push(entry, responder);
+            batch.push(self.log.with_payload(entry)?, responder);
             let last = batch
                 .entries
                 .last()

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use carillon_log::{GroupId, LogEngine, LogOptions};
-use openraft::StorageError;
+use futures_util::TryStreamExt as _;
 use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::{EntryPayload, RaftLogReader as _, StorageError};
 use parking_lot::Mutex;
 
 use crate::applied::AppliedRecord;
@@ -16,7 +17,7 @@ use crate::machine::{
 };
 use crate::options::SkippedEntries;
 use crate::output::Output;
-use crate::types::TypeConfig;
+use crate::types::{Entry, LogId, Payload, TypeConfig, Vote};
 
 #[derive(Default)]
 pub(crate) struct InMemoryMachine(Arc<Mutex<Option<Bytes>>>);
@@ -79,6 +80,7 @@ impl StoreBuilder<TypeConfig, ShardLog, StateMachine, Guard> for Builder {
         let log = ShardLog::new(engine.group(GroupId(1)));
         let (machine, _) = StateMachine::new(
             Box::new(InMemoryMachine::default()),
+            log.clone(),
             SkippedEntries::default(),
         )
         .unwrap();
@@ -89,4 +91,23 @@ impl StoreBuilder<TypeConfig, ShardLog, StateMachine, Guard> for Builder {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn storage_passes_openraft_test_suite() {
     Suite::test_all(Builder).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn entries_wait_for_the_machine_without_their_large_payloads() {
+    let (_guard, mut log, _) = Builder.build().await.unwrap();
+    let entry = |index, bytes| Entry {
+        log_id: LogId::new(Vote::new(1, 1).leader_id, index),
+        payload: EntryPayload::Normal(Payload(vec![7; bytes].into())),
+    };
+    let stored = [entry(0, 100), entry(1, 100_000), entry(2, 0)];
+    for entry in &stored {
+        log.append_durably(entry.clone()).await.unwrap();
+    }
+
+    let waiting: Vec<Entry> = log.entries_stream(0..3).await.try_collect().await.unwrap();
+    assert_eq!(waiting, [entry(0, 100), entry(1, 0), entry(2, 0)]);
+    for (waiting, stored) in waiting.into_iter().zip(stored) {
+        assert_eq!(log.with_payload(waiting).unwrap(), stored);
+    }
 }

@@ -4,8 +4,8 @@
 //! would keep a leader that accepts nothing, so the leader hands over to another voter.
 //!
 //! Without an answer within its lease, a leader rejects all proposals. The followers still get its
-//! heartbeats, so they elect no other leader. openraft's `quorum_loss_probe_interval` would end this, too, but it
-//! turns each pause of a little more than the lease into an election.
+//! heartbeats, so they elect no other leader. openraft's `quorum_loss_probe_interval` would end
+//! this, too, but it turns each pause of a little more than the lease into an election.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! An idle group parks its ticks, and still replaces its leader in time.
+//! An idle group wakes only for its heartbeats, and still replaces its leader in time.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use carillon_raft::GroupOptions;
 use crate::cluster::harness::{Cluster, PATIENCE, fast};
 use crate::cluster::{payload, payloads};
 
-/// Three replicas with ticks wake their thread 15 times in each heartbeat interval.
+/// With openraft's ticks, three replicas would wake their thread 15 times in each heartbeat interval.
 const WAKE_UPS_PER_HEARTBEAT_MAX: u128 = 7;
 
 /// Starts a group whose replicas have all heard their leader, and returns the leader's index.
@@ -16,7 +16,7 @@ async fn idle_group(options: GroupOptions) -> (Cluster, usize) {
     let cluster = Cluster::voting(options).await;
     cluster.propose(payload(0)).await;
     cluster.converged(1).await;
-    // Each replica decides within a heartbeat interval whether it parks.
+    // The commit index follows the entry within a heartbeat interval.
     tokio::time::sleep(heartbeat * 2).await;
     let leader = cluster.leader().await;
     (cluster, leader)
@@ -52,7 +52,7 @@ async fn idle_group_wakes_only_for_its_heartbeats() {
 }
 
 #[tokio::test]
-async fn parked_followers_elect_a_leader_when_its_links_are_cut() {
+async fn idle_followers_elect_a_leader_when_its_links_are_cut() {
     let (cluster, old) = idle_group(fast()).await;
     cluster.isolate(old);
     cluster.leader_except(old).await;
@@ -60,7 +60,7 @@ async fn parked_followers_elect_a_leader_when_its_links_are_cut() {
 }
 
 #[tokio::test]
-async fn parked_followers_elect_a_leader_when_only_its_replica_stops() {
+async fn idle_followers_elect_a_leader_when_only_its_replica_stops() {
     let (cluster, old) = idle_group(fast()).await;
     cluster.nodes[old].group().shutdown().await;
     cluster.leader_except(old).await;
