@@ -442,8 +442,8 @@ spec:
                   offloadAfter:
                     default: 7776000s
                     description: |-
-                      Age at which messages are offloaded. At least 24h, and at least config.clients.inbox_ttl
-                      (default 720h).
+                      Age at which messages are offloaded. The nodes require at least 168h, and at least
+                      config.clients.inbox_ttl (default 720h).
                     maxLength: 24
                     pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                     type: string

@@ -51,8 +51,8 @@ pub struct ColdTier {
     /// Server-side encryption of the segments. Only for s3:// stores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
-    /// Age at which messages are offloaded. At least 24h, and at least config.clients.inbox_ttl
-    /// (default 720h).
+    /// Age at which messages are offloaded. The nodes require at least 168h, and at least
+    /// config.clients.inbox_ttl (default 720h).
     #[serde(default = "offload_after_default")]
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
     #[x_kube(validation = Rule::new(cel_at_least(OFFLOAD_AFTER_MIN)).message("spec.cold.offloadAfter must be at least 24h"))]

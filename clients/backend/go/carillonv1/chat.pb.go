@@ -20919,7 +20919,8 @@ func (x *CreateUploadRequest) GetSizeBytes() uint64 {
 
 type CreateUploadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The value for Media.url: media:<32 hex digits>. Every user with this address can read the file.
+	// The value for Media.url: media:<32 hex digits>. The address alone gives no access: other users
+	// can read the file while they see a message or an avatar with it.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
 	// Send the file to this URL, in one HTTP request.
 	UploadUrl string `protobuf:"bytes,2,opt,name=upload_url,json=uploadUrl,proto3" json:"upload_url,omitempty"`
