@@ -1,6 +1,7 @@
 //! An upgrade from the baseline commit to the present build. Only `make test-upgrade` runs it:
 //! `upgrade/run.sh` installs the baseline's operator, and describes both builds in the environment.
 
+mod erasures;
 mod old_app;
 mod threads;
 
@@ -177,6 +178,7 @@ async fn cluster_is_upgraded_rolled_back_and_finalized() -> Result<()> {
             old.check_members(chat).await?;
             let version = cluster_version(&chat.ready().await?)?;
             threads::store_roots(trial).await?;
+            erasures::store_user(trial).await?;
             let mut app = OldApp::start(chat).await?;
             send(chat, "before-the-backup").await?;
             let spec = json!({"cluster": NAME, "store": backup_store});
@@ -220,6 +222,7 @@ async fn cluster_is_upgraded_rolled_back_and_finalized() -> Result<()> {
             threads::reply(chat).await?;
             let after = threads::cold_messages(trial).await?;
             ensure!(after >= before, "a root has left the cold tier");
+            erasures::erase_user(chat).await?;
             // This member then replays a log with batches of both versions.
             kill_member(trial, &new).await?;
             app.read_all(&threads::ids(), threads::REPLY).await?;
@@ -227,6 +230,7 @@ async fn cluster_is_upgraded_rolled_back_and_finalized() -> Result<()> {
             send(chat, "after-the-upgrade").await?;
             reads(&standby, "after-the-upgrade").await?;
             threads::check_replies(&standby).await?;
+            erasures::check_user_is_erased(&standby).await?;
             standby.remove().await?;
 
             let spec = one_new_node(json!({"store": backup_store, "backup": backup}), "Primary");
@@ -238,9 +242,29 @@ async fn cluster_is_upgraded_rolled_back_and_finalized() -> Result<()> {
             reads(&restored, "before-the-backup").await?;
             send(&restored, "after-the-upgrade").await?;
             threads::reply(&restored).await?;
-            restored.remove().await
+            restored.remove().await?;
+
+            upgrade_tenants(trial, &old, &new, version + 1).await
         })
         .await
+}
+
+/// Upgrades a cluster with tenants in one step, and erases one of them.
+async fn upgrade_tenants(trial: &Trial, old: &Build, new: &Build, version: u32) -> Result<()> {
+    let spec = old.spec(json!({"nodes": 1, "replicationFactor": 1, "tenantSeparator": "."}));
+    let chat = ChatCluster::create_with(&trial.cluster, "tenants", &spec, Vec::new()).await?;
+    chat.ready().await?;
+    old.check_members(&chat).await?;
+    erasures::store_tenants(&chat).await?;
+
+    chat.change(new.spec(json!({"updateStrategy": {"finalizeAfter": "0s"}})))
+        .await?;
+    let is_finalized =
+        |seen: &ImCluster| is_ready(seen) && cluster_version(seen).ok() == Some(version);
+    chat.until("to be finalized", READY_LIMIT, is_finalized)
+        .await?;
+    erasures::erase_tenant(&chat).await?;
+    chat.remove().await
 }
 
 /// Sends a message that the cluster must not have yet.

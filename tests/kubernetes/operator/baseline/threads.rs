@@ -20,11 +20,11 @@ const COLD_MESSAGES_MIN: u64 = 64;
 /// The date of the imported messages: September 2020.
 const IMPORTED_AT_MS: i64 = 1_600_000_000_000;
 /// Two messages of Bob: a cold one and a hot one.
-const ROOTS: [u64; 2] = [10, LAST_IMPORTED + 1];
+pub const ROOTS: [u64; 2] = [10, LAST_IMPORTED + 1];
 /// The text of Ann's replies.
 pub const REPLY: &str = "a-reply";
 /// Time limit for a step with its retries.
-const STEP_LIMIT: Duration = Duration::from_secs(90);
+pub const STEP_LIMIT: Duration = Duration::from_secs(90);
 
 /// The threads of the two roots.
 pub fn ids() -> [String; 2] {
@@ -33,39 +33,44 @@ pub fn ids() -> [String; 2] {
 
 /// Creates the group with Bob's messages, and offloads the old ones.
 pub async fn store_roots(trial: &Trial) -> Result<()> {
-    let chat = &trial.chat;
+    store_history(trial, GROUP, BOB, ANN).await
+}
+
+/// Creates a group of two users, in which the sender has written the cold and the hot one of `ROOTS`.
+pub async fn store_history(trial: &Trial, id: &str, sender: &str, reader: &str) -> Result<()> {
+    let (chat, cold_before) = (&trial.chat, cold_messages(trial).await?);
     let target = chat.access().await?.target(&chat.address().await?)?;
     let group = v1::CreateConversationRequest {
-        conversation_id: GROUP.to_owned(),
+        conversation_id: id.to_owned(),
         name: "History".to_owned(),
-        member_ids: vec![ANN.to_owned()],
+        member_ids: vec![reader.to_owned()],
         request_id: "create".to_owned(),
         ..Default::default()
     };
-    let group = rpc::as_user(BOB, group);
+    let group = rpc::as_user(sender, group);
     target.chat().create_conversation(group).await?;
     // The first entry is the group's system message.
     let old = (2..=LAST_IMPORTED).map(|seq| v1::ImportedMessage {
-        sender_id: BOB.to_owned(),
+        sender_id: sender.to_owned(),
         client_message_id: format!("old{seq}"),
         content: Some(rpc::text(format!("message {seq}"))),
         sent_at_ms: IMPORTED_AT_MS,
         ..Default::default()
     });
     let import = v1::ImportMessagesRequest {
-        conversation_id: GROUP.to_owned(),
+        conversation_id: id.to_owned(),
         first_seq: 2,
         messages: old.collect(),
     };
     let import = rpc::within(import, STEP_LIMIT);
     target.backend().import_messages(import).await?;
-    let hot = rpc::as_user(BOB, rpc::send_request(GROUP, "hot", rpc::text("hot")));
+    let hot = rpc::as_user(sender, rpc::send_request(id, "hot", rpc::text("hot")));
     let seq = target.chat().send_message(hot).await?.get_ref().seq;
     ensure!(seq == ROOTS[1], "the hot message has seq {seq}");
     // Only delivered messages are offloaded.
     eventually(STEP_LIMIT, async || {
-        printed(trial, &["admin", NAME, "offload", GROUP]).await?;
-        let cold = cold_messages(trial).await?;
+        printed(trial, &["admin", NAME, "offload", id]).await?;
+        let cold = cold_messages(trial).await? - cold_before;
         ensure!(cold >= COLD_MESSAGES_MIN, "only {cold} messages are cold");
         Ok(())
     })
