@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run example run-kubernetes clean-kubernetes build test test-all test-clients e2e e2e-gitops e2e-autoscaling e2e-crowd e2e-scale test-upgrade soak planted-bugs fuzz bench bench-operations generate baseline docs lint lint-charts test-release test-install version dist clean
+.PHONY: help run example run-kubernetes clean-kubernetes build test test-all test-clients e2e e2e-gitops e2e-autoscaling e2e-crowd e2e-scale test-upgrade soak planted-bugs fuzz bench bench-operations generate baseline docs lint lint-charts test-release test-install test-dist version dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -30,6 +30,7 @@ help:
 	@echo 'make lint-charts  check the Helm chart, the alerts and their runbooks'
 	@echo 'make test-release  publish a release to a registry on this machine, and check it'
 	@echo 'make test-install  install the files of make dist as a new user would; DIST=DIRECTORY names others'
+	@echo 'make test-dist  run faults, old data, an installation, a crowd and the soak on the programs of make dist'
 	@echo 'make version VERSION=1.2.3  set the version in all files'
 	@echo 'make dist   build the programs, packages, images, chart and SDKs of a release; DEBUG=1 for tests'
 	@echo 'make clean  remove the build output and the demo cluster'
@@ -179,6 +180,11 @@ test-install:
 	@KUBECONFIG= scripts/build/install-tools.sh e2e
 	@$(ENVIRONMENT) export DIST="$${DIST:-$$CARGO_TARGET_DIR/dist}" && \
 		tests/release/test_install.py && tests/release/test_packages.py "$$DIST"
+
+test-dist:
+	@scripts/build/install-tools.sh test
+	@scripts/build/dev.sh all
+	@tests/release/test-dist.sh
 
 version:
 	@scripts/release/version.py '$(VERSION)'

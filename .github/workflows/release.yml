@@ -60,8 +60,36 @@ jobs:
           path: dist
       - run: DIST=dist ENGINE=docker tests/release/test_install.py Images
 
+  # Only this job tests the allocator, the RocksDB and the optimization of a release.
+  test:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    # ci.yml explains these settings.
+    container:
+      image: rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
+      options: --privileged --init
+      volumes: [/cache]
+    env:
+      CARILLON_CACHE: /cache
+      CI: "true"
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: tests/release/validate-olm/go.mod
+          cache: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: dist-x86_64
+          path: /cache/dist
+      - run: make test-dist DIST=/cache/dist
+
   publish:
-    needs: start
+    needs: [start, test]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:

@@ -39,6 +39,10 @@ def result(cell):
     return "pass" if cell["holds"] else "FAIL"
 
 
+def has_passed(report):
+    return all(cell["holds"] for case in report["cases"].values() for cell in case["checks"])
+
+
 def own_runs(results):
     """The runs of the build that ran last, from the smallest crowd to the largest."""
     runs = [run for run in results.runs if is_crowd(run) and run["system"] == CARILLON]

@@ -191,6 +191,8 @@ def measure(options, results):
         if crowd_figures.is_crowd(run):
             progress = crowd_figures.verdicts
         print(f"{progress(report)}\n    took {time.monotonic() - began:.0f} s")
+        if crowd_figures.is_crowd(run) and system == CARILLON and not crowd_figures.has_passed(report):
+            failed.append(name)
     return failed
 
 
