@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::BufMut;
 
@@ -19,6 +20,9 @@ use crate::{GroupId, LogEntry, LogError};
 
 /// Maximum number of entries that one write moves.
 const REWRITE_ENTRIES_MAX: usize = 4096;
+/// Time after which one write reads no further entry. The appends of all groups wait for these
+/// reads, and on a slow disk hundreds of them would outlast the leases of the leaders.
+const REWRITE_READ_TIME_MAX: Duration = Duration::from_millis(10);
 
 /// An entry that was copied into a batch, with its new location.
 pub(crate) struct MovedEntry<E> {
@@ -61,8 +65,10 @@ impl<E: LogEntry> Rewrite<E> {
     ) -> Result<Vec<MovedEntry<E>>, LogError> {
         let mut moved = Vec::new();
         let mut bytes = 0;
+        let began = Instant::now();
         while bytes < bytes_max
             && moved.len() < REWRITE_ENTRIES_MAX
+            && (moved.is_empty() || began.elapsed() < REWRITE_READ_TIME_MAX)
             && let Some((group, range)) = self.pending.front_mut()
         {
             let Some(index) = range.next() else {

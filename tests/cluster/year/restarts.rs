@@ -125,7 +125,18 @@ impl Year {
             self.export(|_| true).await?;
             self.search().await?;
         }
+        self.note("leaders", self.check_no_leader_lost_its_lease());
         self.cluster.check_checksums(START_LIMIT).await
+    }
+
+    /// The reads of a pass must not delay the writes of the Raft log.
+    fn check_no_leader_lost_its_lease(&self) -> Result<()> {
+        for id in self.cluster.node_ids() {
+            let log = self.cluster.node(id).log_text();
+            let line = log.lines().find(|line| line.contains("stepping down"));
+            ensure!(line.is_none(), "node {id}: {line:?}");
+        }
+        Ok(())
     }
 
     /// The nodes take turns. Every third restart is a crash.
