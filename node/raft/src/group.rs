@@ -262,6 +262,7 @@ impl Group {
             options.read_timeout,
         );
         let stepping_down = step_down::spawn(
+            shard,
             me,
             raft.clone(),
             Arc::clone(&links),

@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_types::ids::ShardId;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
 use tokio::sync::watch;
@@ -27,6 +28,7 @@ use crate::types::{RaftReplica, voters};
 const CHECKS_WITHOUT_LEASE_MAX: u32 = 3;
 
 pub(super) fn spawn(
+    shard: ShardId,
     me: RaftReplica,
     raft: Raft,
     links: Arc<Links>,
@@ -55,6 +57,7 @@ pub(super) fn spawn(
             checks += 1;
             if checks == CHECKS_WITHOUT_LEASE_MAX {
                 tracing::warn!(
+                    shard = shard.0,
                     %me,
                     %successor,
                     "the majority answers too late; stepping down. If the round trip between nodes \
