@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run example run-kubernetes clean-kubernetes build test test-all test-clients e2e e2e-gitops e2e-autoscaling e2e-crowd e2e-scale test-upgrade soak planted-bugs fuzz bench bench-operations generate baseline docs lint lint-charts test-release test-install test-dist version dist clean
+.PHONY: help run example run-kubernetes clean-kubernetes build test test-all test-clients e2e e2e-gitops e2e-autoscaling e2e-crowd e2e-scale test-upgrade soak planted-bugs fuzz bench bench-operations generate baseline docs recording lint lint-charts test-release test-install test-dist version dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -26,6 +26,7 @@ help:
 	@echo 'make generate  write the generated files again: references, CRDs, charts, Go stubs, the web chat'
 	@echo 'make baseline  record what this release stores, for the tests of later releases'
 	@echo 'make docs   build the documentation as a site with search'
+	@echo 'make recording  record the terminal session of the README again, on the test bed'
 	@echo 'make lint   check format, code, layers, words, links and dependencies'
 	@echo 'make lint-charts  check the Helm chart, the alerts and their runbooks'
 	@echo 'make test-release  publish a release to a registry on this machine, and check it'
@@ -160,6 +161,12 @@ docs:
 	@scripts/build/install-tools.sh docs
 	@$(ENVIRONMENT) "$$CARILLON_CACHE/docs/venv/bin/python" scripts/docs/build.py
 
+recording:
+	@KUBECONFIG= scripts/build/install-tools.sh e2e
+	@scripts/build/install-tools.sh recording
+	@scripts/build/dev.sh kubernetes
+	@scripts/docs/record-operator.sh
+
 lint:
 	@scripts/build/install-tools.sh build
 	@scripts/build/install-tools.sh lint
@@ -201,4 +208,5 @@ clean:
 	-tests/kubernetes/cluster/down
 	@$(ENVIRONMENT) rm -rf .cargo/local.toml "$$CARGO_TARGET_DIR" "$$CARILLON_CACHE/venv" "$$CARILLON_CACHE/go" \
 		"$$CARILLON_CACHE/bin" "$$CARILLON_CACHE/conda" "$$CARILLON_CACHE/kubernetes" "$$CARILLON_CACHE/rocksdb" \
-		"$$CARILLON_CACHE/baseline" "$$CARILLON_CACHE/debian" "$$CARILLON_CACHE/docs" "$$CARILLON_CACHE/keycloak" "$$HOME/.local/share/carillon/dev"
+		"$$CARILLON_CACHE/baseline" "$$CARILLON_CACHE/debian" "$$CARILLON_CACHE/docs" "$$CARILLON_CACHE/keycloak" \
+		"$$CARILLON_CACHE/recording" "$$HOME/.local/share/carillon/dev"

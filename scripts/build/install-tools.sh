@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the missing tools for a task. Does nothing if they exist.
-# Usage: install-tools.sh build|rocksdb-source|lint|docs|test|clients|e2e|helm|crane|charts|bench|dist|release|containers
+# Usage: install-tools.sh build|rocksdb-source|lint|docs|recording|test|clients|e2e|helm|crane|charts|bench|dist|release|containers
 set -euo pipefail
 
 BUF_VERSION=1.75.0
@@ -22,7 +22,7 @@ LYCHEE_CONDA_VERSION=0.23.0
 LYCHEE_PYPI_VERSION=0.24.2
 here=$(dirname "$0")
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
-what=${1:?usage: install-tools.sh build|rocksdb-source|lint|docs|test|clients|e2e|helm|crane|charts|bench|dist|release|containers}
+what=${1:?usage: install-tools.sh build|rocksdb-source|lint|docs|recording|test|clients|e2e|helm|crane|charts|bench|dist|release|containers}
 
 # A minimal Rust toolchain lacks these.
 if [ "$what" = lint ]; then
@@ -59,7 +59,7 @@ if [ "$what" = dist ]; then
         command -v "${item%%:*}" >/dev/null || packages+=("${item#*:}")
     done
 fi
-if [[ $what = lint || $what = docs || $what = test || $what = clients || $what = e2e || $what = dist ]] && ! python3 -c 'import venv, ensurepip' >/dev/null 2>&1; then
+if [[ $what = lint || $what = docs || $what = recording || $what = test || $what = clients || $what = e2e || $what = dist ]] && ! python3 -c 'import venv, ensurepip' >/dev/null 2>&1; then
     packages+=(python3 python3-venv)
 fi
 # Tests of network partitions create network namespaces with `ip`. Only root may do this.
@@ -223,13 +223,24 @@ if [ "$what" = bench ]; then
     "$here/go-install.sh" github.com/nats-io/nats-server/v2 "$NATS_VERSION" -gcflags all=
 fi
 
-if [ "$what" = docs ] && ! { cmp -s "$here/../docs/requirements.txt" "$cache/docs/venv/requirements.txt" &&
-    "$cache/docs/venv/bin/python" -c 'import zensical' 2>/dev/null; }; then
-    echo "installs: zensical"
-    python3 -m venv --clear "$cache/docs/venv"
-    "$cache/docs/venv/bin/python" -m pip install --quiet --disable-pip-version-check --only-binary :all: --no-compile \
-        --requirement "$here/../docs/requirements.txt"
-    cp "$here/../docs/requirements.txt" "$cache/docs/venv"
+# python_tool MODULE REQUIREMENTS: installs a tool with its dependencies into a venv for this task.
+python_tool() {
+    local module=$1 requirements=$2 venv=$cache/$what/venv
+    if cmp -s "$requirements" "$venv/requirements.txt" && "$venv/bin/python" -c "import $module" 2>/dev/null; then
+        return
+    fi
+    echo "installs: $module"
+    python3 -m venv --clear "$venv"
+    "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --only-binary :all: --no-compile \
+        --requirement "$requirements"
+    cp "$requirements" "$venv/requirements.txt"
+}
+
+if [ "$what" = docs ]; then
+    python_tool zensical "$here/../docs/requirements.txt"
+fi
+if [ "$what" = recording ]; then
+    python_tool termtosvg "$here/../docs/requirements-recording.txt"
 fi
 
 # go_program PROGRAM VERSION CONDA-PACKAGE GO-PACKAGE: installs a prebuilt program, or else compiles it.
