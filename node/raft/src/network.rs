@@ -113,7 +113,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 type Error = RPCError<TypeConfig>;
 
 impl Client {
-    /// Sends a request and returns the body of the response. It gives up at the time limit of
+    /// Sends a request and returns the body of the response. It fails at the time limit of
     /// `option`, because openraft would wait for a stuck group as long as the link lives.
     async fn call(
         &self,
