@@ -24,3 +24,11 @@ for name in shard-logs meta-logs; do
 done
 cp -r --no-preserve=mode "$work" "$release"
 du -h "$release"/*
+
+# The tests of the new files also check that the logs have each command.
+unset CARILLON_WRITE_BASELINE
+if ! scripts/test/run.sh all --filterset 'test(baseline)'; then
+    rm -r "$release"
+    echo "error: the new baseline files have failed their tests, so they were deleted" >&2
+    exit 1
+fi

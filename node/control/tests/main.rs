@@ -8,6 +8,7 @@ mod controller;
 mod events;
 mod ownership;
 mod placement;
+mod progress;
 mod stored_forms;
 mod streams;
 mod versions;

@@ -10,6 +10,8 @@ use carillon_core::read::{self, FootprintCursor, MessagesBySenderPage, unrestric
 use carillon_core::records::ShardClock;
 use carillon_core::*;
 
+use crate::baseline;
+
 /// Larger states are not checked, because that would take most of the tests' time.
 pub const KEYS_MAX: usize = 1_500;
 /// The maximum number of users that one check compares.
@@ -43,16 +45,23 @@ pub fn missing(view: &MemoryView) -> Vec<SlotFootprints> {
 
 /// Adds the missing footprints and deletes the needless ones, as the two passes do.
 pub fn run_passes(view: &mut MemoryView) {
+    run_passes_with(view, |view, command| {
+        let shard = baseline::Shard::whole(ShardId(1), ShardClock::default());
+        let batch = (crate::newest_batch(), TimestampMs(0));
+        baseline::record(view, shard, batch, command);
+    });
+}
+
+/// `observe` gets each command before it is applied.
+fn run_passes_with(view: &mut MemoryView, observe: impl Fn(&MemoryView, &Command)) {
     let mut clock = ShardClock::default();
     let cx = ApplyContext::new(ShardId(1), SlotRange::ALL, TimestampMs(0), &mut clock);
     let mut cx = cx.with_batch_context(crate::newest_batch());
     for start in [FootprintCursor::Records, FootprintCursor::Index].map(|kind| kind(Vec::new())) {
         for footprints in stale(view, &start) {
-            apply(
-                view,
-                &mut cx,
-                Command::from(UpdateFootprints { footprints }),
-            );
+            let command = Command::from(UpdateFootprints { footprints });
+            observe(view, &command);
+            apply(view, &mut cx, command);
         }
         assert_eq!(stale(view, &start), []);
     }
@@ -124,7 +133,8 @@ pub fn compare_with_scan(view: &MemoryView) {
     let ids = last_parts.filter_map(|part| UserId::copied(str::from_utf8(part).ok()?).ok());
     let users: BTreeSet<UserId> = ids.filter(|id| id.as_bytes().len() > 1).collect();
 
-    run_passes(&mut view);
+    // This state is a copy, so its commands belong to no baseline log.
+    run_passes_with(&mut view, |_, _| {});
     for user in users.iter().take(USERS_MAX) {
         assert_eq!(
             found_by_index(&view, user),
