@@ -305,6 +305,22 @@ spec:
                     nullable: true
                     pattern: ^https?://[^\s]+$
                     type: string
+                  ledger:
+                    description: |-
+                      Ledger of erasures and bans, which a restore applies. If unset, it is in the store of
+                      logArchive. Without both, a restore undoes all later erasures and bans.
+                    nullable: true
+                    properties:
+                      store:
+                        description: |-
+                          Bucket and prefix of the ledger, which may be those of the backups: s3://BUCKET/PREFIX,
+                          gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
+                        maxLength: 255
+                        pattern: ^(s3|gs|az)://[A-Za-z0-9][A-Za-z0-9._-]*(/[A-Za-z0-9._=-]+)*/?$
+                        type: string
+                    required:
+                    - store
+                    type: object
                   logArchive:
                     description: |-
                       Continuous archive of the Raft logs, for point-in-time recovery. If unset, you can only
@@ -426,8 +442,8 @@ spec:
                   offloadAfter:
                     default: 7776000s
                     description: |-
-                      Age at which messages are offloaded. At least 24h, and at least config.clients.inbox_ttl
-                      (default 720h).
+                      Age at which messages are offloaded. The nodes require at least 168h, and at least
+                      config.clients.inbox_ttl (default 720h).
                     maxLength: 24
                     pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                     type: string
@@ -792,8 +808,9 @@ spec:
                 type: boolean
               image:
                 description: |-
-                  Image of that release, with tag or digest. If unset: the operator's image repository (option
-                  --image-repository) with the version as the tag. A change restarts the nodes one by one.
+                  Image with tag or digest. Its own release counts, whatever version says. If unset: the
+                  operator's image repository (option --image-repository) with the version as the tag. A change
+                  restarts the nodes one by one.
                 maxLength: 512
                 minLength: 1
                 nullable: true
@@ -984,7 +1001,8 @@ spec:
                 default: false
                 description: |-
                   Pauses the operator for this cluster. The cluster continues to serve and to repair its
-                  shards, but lost Pods are not recreated.
+                  shards, but lost Pods are not recreated. A rollback still cancels the finalization of an
+                  upgrade.
                 type: boolean
               placement:
                 description: Automatic splitting, leader zones, rebalancing, and rules for single conversations or users.
@@ -1242,7 +1260,10 @@ spec:
                     x-kubernetes-list-type: map
                   terminationGracePeriodSeconds:
                     default: 90
-                    description: Maximum time for a Pod to drain and stop. The last third, at most 30 s, is for stopping.
+                    description: |-
+                      Maximum time for a Pod to drain and stop, besides moving its devices. The last third, at most
+                      30 s, is for stopping. The Pod gets one more second for each 200 streams that its memory limit
+                      and config.clients.sessions_max allow.
                     format: uint32
                     maximum: 3600.0
                     minimum: 5.0
@@ -1553,6 +1574,20 @@ spec:
                     nullable: true
                     pattern: ^[0-9A-Za-z-]{1,64}/[0-9A-Za-z-]{1,200}$
                     type: string
+                  ledgerStore:
+                    description: |-
+                      Bucket and prefix of the ledger, if it has moved since the backup. If unset: those that the
+                      backup names.
+                    maxLength: 255
+                    nullable: true
+                    pattern: ^(s3|gs|az)://[A-Za-z0-9][A-Za-z0-9._-]*(/[A-Za-z0-9._=-]+)*/?$
+                    type: string
+                  omitLedger:
+                    description: |-
+                      Undoes all later erasures, deletions, bans and revocations, for example after a mistaken
+                      erasure. Leave it unset for a new standby.
+                    nullable: true
+                    type: boolean
                   replacesCluster:
                     description: |-
                       Confirms a restore in place: the value of status.clusterId. The operator verifies the
@@ -1841,10 +1876,20 @@ spec:
                 description: |-
                   Number of shards. After a change, the cluster splits or merges shards while it serves. It has
                   more if shards are too large or too busy (see placement.splitting), or isolated by a rule.
-                  With more than six nodes, set twice their number. If unset, a cluster keeps its number, and
+                  With shardsPerNode, it is only a lower bound. If both are unset, a cluster keeps its number, and
                   a new one gets twice the replicationFactor, or more on nodes with more than five cores.
                 format: uint32
                 maximum: 4095.0
+                minimum: 1.0
+                nullable: true
+                type: integer
+              shardsPerNode:
+                description: |-
+                  Lets the shards grow with the nodes: the cluster splits shards until it has this many for
+                  each node that has joined, up to placement.splitting.maxShards. 2 suits most clusters. Fewer
+                  nodes or a lower value merge no shards; for that, remove this field and set shards.
+                format: uint32
+                maximum: 16.0
                 minimum: 1.0
                 nullable: true
                 type: integer
@@ -1898,7 +1943,8 @@ spec:
                   warm:
                     description: |-
                       A second, larger and cheaper volume for each node. Rarely read data moves there
-                      automatically once the first volume is half full. You can add it later, but not remove it.
+                      automatically once the first volume is half full. You can add it later. You can remove it only
+                      while no member has such a volume, such as after a mistake in its storage class.
                     nullable: true
                     properties:
                       autoGrow:
@@ -1938,8 +1984,6 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.storage.autoGrow.maxSize must be at least spec.storage.size
                   rule: '!has(self.autoGrow) || quantity(self.autoGrow.maxSize).compareTo(quantity(self.size)) >= 0'
-                - message: 'spec.storage.warm cannot be removed: these volumes have part of the data'
-                  rule: '!has(oldSelf.warm) || has(self.warm)'
                 - message: 'spec.storage.labels and spec.storage.annotations must not begin with carillon.dev/, app.kubernetes.io/, pv.kubernetes.io/ or volume.kubernetes.io/: the operator or Kubernetes sets these'
                   rule: (!has(self.labels) || self.labels.all(key, !key.startsWith('carillon.dev/') && !key.startsWith('app.kubernetes.io/') && !key.startsWith('pv.kubernetes.io/') && !key.startsWith('volume.kubernetes.io/'))) && (!has(self.annotations) || self.annotations.all(key, !key.startsWith('carillon.dev/') && !key.startsWith('app.kubernetes.io/') && !key.startsWith('pv.kubernetes.io/') && !key.startsWith('volume.kubernetes.io/')))
               tenantSeparator:
@@ -2079,14 +2123,16 @@ spec:
               updateStrategy:
                 default:
                   finalizeAfter: 86400s
+                  maxUnavailable: 1
                   minReadyDuration: 10s
                   paused: false
+                  progressDeadline: 300s
                 description: How changes reach the nodes.
                 properties:
                   canary:
                     description: |-
-                      Changes one node first and observes it. If unset, the rollout does not pause after the first
-                      node. A rollback never does.
+                      Changes one node first and observes it. If unset, the rollout waits only minReadyDuration after
+                      the first node. So does a rollback.
                     nullable: true
                     properties:
                       appVersions:
@@ -2165,6 +2211,16 @@ spec:
                     - duration
                     - schedule
                     type: object
+                  maxUnavailable:
+                    default: 1
+                    description: |-
+                      Maximum number of nodes that restart or are evicted together. They must be in one zone and
+                      share no shard, and the other nodes must be able to hold their clients. The first node of a
+                      rollout always restarts alone.
+                    format: uint32
+                    maximum: 100.0
+                    minimum: 1.0
+                    type: integer
                   minReadyDuration:
                     default: 10s
                     description: How long a restarted node must be ready before the operator continues with the next one.
@@ -2177,6 +2233,18 @@ spec:
                       Pauses rollouts: the operator restarts no further node for a change. A node that is being
                       drained returns to service; a Pod that is being recreated is finished.
                     type: boolean
+                  progressDeadline:
+                    default: 300s
+                    description: |-
+                      How long the new Pod of a node may take to get ready. After that the rollout has failed, and the
+                      node returns to the stable revision if that can read its data. Keep it below
+                      spec.failureReplacement.after, so that the cluster does not rebuild the node's replicas meanwhile.
+                    maxLength: 24
+                    pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: spec.updateStrategy.progressDeadline must be at least 10s
+                      rule: '((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) >= 10'
                 type: object
               version:
                 description: |-
@@ -2556,10 +2624,39 @@ spec:
                 - Delete
                 nullable: true
                 type: string
-              lastGoodSpec:
+              images:
                 description: |-
-                  The last spec that a ready member has run, as JSON. New Pods get it until a newer spec has
-                  passed the preflight.
+                  What the last 16 images have reported about themselves, in the preflight or as a node. This
+                  decides whether an upgrade or a rollback is supported, whatever spec.version says.
+                items:
+                  description: What an image has reported about itself.
+                  properties:
+                    clusterVersionMax:
+                      description: Newest cluster version that it supports.
+                      format: uint32
+                      minimum: 0.0
+                      type: integer
+                    clusterVersionMin:
+                      description: Oldest cluster version that it supports.
+                      format: uint32
+                      minimum: 0.0
+                      type: integer
+                    image:
+                      description: Name of the image, as the operator has requested it.
+                      type: string
+                    release:
+                      description: Its release. An image of 0.4 counts as 0.4.0 until a node runs it.
+                      type: string
+                  required:
+                  - clusterVersionMax
+                  - clusterVersionMin
+                  - image
+                  - release
+                  type: object
+                maxItems: 16
+                type: array
+              lastGoodSpec:
+                description: The spec of the stable revision, as JSON.
                 nullable: true
                 type: string
               lastValidSpec:
@@ -2597,6 +2694,10 @@ spec:
                       format: uint32
                       minimum: 0.0
                       type: integer
+                    revision:
+                      description: Revision of the member. A Pod that is created again gets it.
+                      nullable: true
+                      type: string
                     state:
                       description: Current state.
                       enum:
@@ -2691,7 +2792,7 @@ spec:
               problems:
                 description: |-
                   What the nodes report as wrong, as in 'carillon admin status': at most 16 problems, outages
-                  first. Unset also while no member answers; the condition Available is False then.
+                  first. Unset also while no member answers; the condition Available is Unknown then.
                 items:
                   description: Something that is wrong with the cluster.
                   properties:
@@ -2821,6 +2922,45 @@ spec:
                 items:
                   type: string
                 type: array
+              rollout:
+                description: The stable revision, the candidate and the verdict.
+                nullable: true
+                properties:
+                  candidateRevision:
+                    description: The revision of the spec, unless that is the stable one.
+                    nullable: true
+                    type: string
+                  candidateVolumes:
+                    description: Hash of the candidate's storage classes. A change of them ends a failure, as a new revision does.
+                    nullable: true
+                    type: string
+                  message:
+                    description: Why the candidate has failed.
+                    nullable: true
+                    type: string
+                  revisionSpecs:
+                    additionalProperties:
+                      type: string
+                    description: |-
+                      The specs of the candidate and of other revisions that members have, as JSON, by revision.
+                      That of the stable revision is in status.lastGoodSpec.
+                    type: object
+                  stableRevision:
+                    description: The last revision that all members have run. A member that cannot start returns to it.
+                    nullable: true
+                    type: string
+                  verdict:
+                    description: |-
+                      Pending: only the canary gets the candidate. Passed: all members get it. Failed: no further
+                      member gets it, until you change the spec or run 'kubectl carillon restart'.
+                    enum:
+                    - Pending
+                    - Passed
+                    - Failed
+                    - null
+                    nullable: true
+                    type: string
+                type: object
               ruleMembers:
                 additionalProperties:
                   type: string
@@ -2934,7 +3074,7 @@ spec:
                 - sourceClusterId
                 type: object
               targetVersion:
-                description: Release that the rollout leads to.
+                description: Release that the rollout leads to. Unset until a new spec.image has reported its release.
                 nullable: true
                 type: string
               updatedNodes:
@@ -3004,6 +3144,8 @@ spec:
           rule: self.spec.replicationFactor == oldSelf.spec.replicationFactor || (has(oldSelf.status) && has(oldSelf.status.clusterId) && (!has(oldSelf.status.operation) || oldSelf.status.operation.type != 'Restoring'))
         - message: 'spec.storage.size must not shrink below status.volumeSize: Kubernetes cannot shrink volumes'
           rule: quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)
+        - message: 'spec.storage.warm cannot be removed: these volumes have part of the data'
+          rule: has(self.spec.storage.warm) || !has(oldSelf.spec.storage.warm) || !has(oldSelf.status) || !has(oldSelf.status.warmVolumeSize)
         - message: 'spec.storage.warm.size must not shrink below status.warmVolumeSize: Kubernetes cannot shrink volumes'
           rule: '!has(self.spec.storage.warm) || !has(oldSelf.spec.storage.warm) || quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.spec.storage.warm.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.warmVolumeSize) && quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.status.warmVolumeSize)) >= 0)'
     served: true

@@ -19,14 +19,7 @@ CRDS = Path(__file__).resolve().parents[2] / "crds"
 YQ = Path(os.environ.get("CARILLON_CACHE", Path.home() / ".cache/carillon")) / "bin/yq"
 
 # Findings that are compatible, such as a wider pattern: the printed line, and the reason.
-ACCEPTED = {
-    "imclusters.carillon.dev v1alpha1.spec.updateStrategy: default changed from "
-    '{"finalizeAfter": "86400s", "minReadyDuration": "10s", "paused": false} to '
-    '{"finalizeAfter": "86400s", "maxUnavailable": 1, "minReadyDuration": "10s", "paused": false, '
-    '"progressDeadline": "300s"}': "it only adds the defaults of new fields",
-    "imclusters.carillon.dev v1alpha1: new rule has(self.spec.storage.warm) || !has(oldSelf.spec.storage.warm) || "
-    "!has(oldSelf.status) || !has(oldSelf.status.warmVolumeSize)": "it replaces a stricter rule of spec.storage",
-}
+ACCEPTED = {}
 
 LOWER_BOUNDS = {"minimum", "minLength", "minItems", "minProperties"}
 UPPER_BOUNDS = {"maximum", "maxLength", "maxItems", "maxProperties"}
