@@ -69,7 +69,8 @@ for program in "${programs[@]}"; do
         borrowed+=("$file" "${file#/usr}")
     done
 done
-install -D --mode 644 $ca_bundle "$root$ca_bundle"
+# This machine's own bundle may also have private CAs, which an image must not trust.
+cat /usr/share/ca-certificates/mozilla/*.crt | install -D --mode 644 /dev/stdin "$root$ca_bundle"
 
 install -D --mode 644 LICENSE "$root/usr/share/doc/carillon/LICENSE"
 licences=$programs_dir/THIRD-PARTY-LICENSES.txt
