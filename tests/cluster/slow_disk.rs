@@ -138,7 +138,7 @@ async fn slow_reads_delay_no_heartbeat_and_overlap() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "a measurement for docs/internals/performance.md"]
+#[ignore = "a measurement"]
 async fn slow_reads_with_36_000_users() -> Result<()> {
     chat(3_600, 128, 2_000).await
 }
