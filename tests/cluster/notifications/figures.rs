@@ -1,5 +1,18 @@
 //! Measures the figures of notifications in `docs/internals/measured-operations.md`, which has the
-//! commands and the variables.
+//! commands.
+//!
+//! The commands start three nodes, and unoptimized providers and clients. For the published
+//! figures, set one node with its threads and rate, and build the test with `cargo test --profile
+//! bench --package carillon-tests --test cluster`. Ignore the p99 of a run in which the hypervisor
+//! withheld the cores for about 1 % of the time, or more.
+//!
+//! | variable | default | sets |
+//! |---|---|---|
+//! | `CARILLON_TEST_TARGETS` | 100000 | the number of targets |
+//! | `CARILLON_TEST_NODES` | 3 | the number of nodes |
+//! | `CARILLON_TEST_HANGING` | 0 | with 1, Web Push never responds |
+//! | `CARILLON_TEST_SENDS_PER_S` | 200 | the rate of the other users |
+//! | `CARILLON_TEST_TURNS` | 0 | the turns of each of two compared clusters in a round |
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -15,6 +15,11 @@
 //! `Frequent` runs only after its record is stored. The exceptions are a read-only cluster, and a
 //! read while the disk is full. A person in the console gets these exceptions only for the admin
 //! API, and so never sees content without a record.
+//!
+//! The record is stored in the target's slot, and gets its result later. So a crash leaves a record
+//! without a result, and never a change without a record. It cannot be a part of the call's
+//! command: reads have none, and many calls have several in different shards. In the meta group it
+//! would be on every node, and grow its snapshots.
 
 mod logins;
 mod subject;

@@ -4,6 +4,10 @@
 // state the other. Messages that arrive, grow or leave change the layout, and `offsetOf` then says where the
 // same place is now.
 //
+// Guessing the state from the scroll position fails: a busy room stops following after a send, and a growing
+// answer runs away from its reader. TanStack Virtual and react-virtuoso guess in this way. The browser's
+// `overflow-anchor` keeps no anchor at the very top, where older pages arrive.
+//
 // The window is the range of messages that the SDK has loaded. The screen is the part that the reader sees,
 // and an offset is its distance from the window's top. A `seq` is a message's position.
 

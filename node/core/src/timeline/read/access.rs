@@ -10,6 +10,9 @@
 //! *visitor* reads without being a member, and has `joined_seq` 0. A *withheld* message is visible
 //! only to its sender, because of a shadow block. An entry is *countable* if it is a user's
 //! message. A *preview* shows a public group to a user who has not joined it.
+//!
+//! A preview shows no more than joining would. The client asks for it in its request, because SDKs
+//! take a successful read as a sign that the user is a member.
 
 use carillon_codec::{Decode, Encode};
 
