@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use carillon_crds::cluster::CertificateStatus;
 use carillon_operator_plan::Revision;
 use k8s_openapi::jiff::Timestamp;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::build::kinds::Kind;
 use crate::cluster::Credentials;

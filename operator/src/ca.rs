@@ -327,7 +327,7 @@ impl CaState {
             ),
             (
                 CA_DROPPED_AT_ANNOTATION,
-                Some(self.dropped_at_s.to_string()).filter(|_| self.dropped_at_s > 0),
+                (self.dropped_at_s > 0).then(|| self.dropped_at_s.to_string()),
             ),
         ];
         (data, annotations)

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 

@@ -31,8 +31,9 @@ rust-version.workspace = true
 license.workspace = true
 publish.workspace = true
 
-[lints]
-workspace = true
+# The dependencies exist only for their features.
+[lints.cargo]
+unused_dependencies = "allow"
 """
 
 

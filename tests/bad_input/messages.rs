@@ -10,7 +10,7 @@ use carillon_proto::v1::{self, disconnect, server_frame};
 use carillon_tests::rpc;
 use prost::Message as _;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::timeout;
 use tokio_stream::{StreamExt as _, iter, pending};
 use tonic::{Code, Status, Streaming};

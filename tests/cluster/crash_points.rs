@@ -12,7 +12,7 @@ use carillon_tests::load::Load;
 use carillon_tests::scenario::Scenario;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::sleep;
 
 use super::archive::now_ms;

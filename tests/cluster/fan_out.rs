@@ -38,7 +38,7 @@ fn group(number: usize) -> String {
 /// Sends to a group, and counts the rejections. Returns only with an error.
 async fn flood(address: &str, sender: usize, rejected: &Cell<u32>) -> Result<()> {
     let mut chat = rpc::chat(address)?;
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         let send = rpc::send_request(
             &group(sender),
             &format!("{sender}-{number}"),

@@ -13,7 +13,7 @@ use carillon_tests::scenario::Scenario;
 use carillon_tests::{eventually, rpc};
 use futures_util::future::try_join_all;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::archive::now_ms;

@@ -16,7 +16,7 @@ use carillon_tests::session::Session;
 use carillon_tests::{eventually, rpc};
 use futures_util::future::try_join3;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::Code;
 

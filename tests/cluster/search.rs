@@ -13,7 +13,7 @@ use carillon_tests::load::seed;
 use futures_util::future::try_join_all;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 

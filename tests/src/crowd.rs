@@ -10,7 +10,7 @@ use anyhow::{Result, bail};
 use carillon_proto::v1::chat_client::ChatClient;
 use carillon_proto::v1::{self, client_frame, disconnect, server_frame::Frame};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, sleep, timeout};

@@ -10,7 +10,7 @@
 use std::fmt;
 
 use carillon_proto::v1;
-use rand::RngCore;
+use rand::Rng;
 
 /// The id of a conversation.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

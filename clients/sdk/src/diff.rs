@@ -127,7 +127,7 @@ fn longest_increasing(numbers: impl Iterator<Item = usize>) -> Vec<usize> {
 mod tests {
     use rand::rngs::StdRng;
     use rand::seq::SliceRandom;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

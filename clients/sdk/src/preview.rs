@@ -263,7 +263,7 @@ pub(crate) mod tests {
     use img_parts::png::PngChunk;
     use img_parts::{Bytes, ImageEXIF as _, ImageICC as _};
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
     use crate::picture::tests::EXIF;

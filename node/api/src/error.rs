@@ -10,7 +10,7 @@ use carillon_core::{CommandError, ParseIdError};
 pub use carillon_proto::errors::Reason;
 use carillon_proto::errors::Retry;
 use carillon_proto::{ERROR_DOMAIN, v1};
-use rand::Rng as _;
+use rand::RngExt as _;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 

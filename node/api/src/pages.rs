@@ -133,10 +133,10 @@ fn decode(kind: u8, token: &str) -> Option<Vec<u8>> {
         b'a'..=b'f' => Some(byte - b'a' + 10),
         _ => None,
     };
-    let bytes: Vec<u8> = token
-        .as_bytes()
-        .chunks_exact(2)
-        .map(|pair| Some(digit(pair[0])? << 4 | digit(pair[1])?))
+    let (pairs, _) = token.as_bytes().as_chunks();
+    let bytes: Vec<u8> = pairs
+        .iter()
+        .map(|&[high, low]| Some(digit(high)? << 4 | digit(low)?))
         .collect::<Option<_>>()?;
     let (rest, end) = bytes.split_last_chunk::<HASH_BYTES>()?;
     if *end != hash(rest) {
@@ -152,7 +152,7 @@ mod tests {
 
     use carillon_core::webhooks::EventId;
     use carillon_core::{ClientMessageId, TimestampMs};
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

@@ -689,10 +689,8 @@ fn secret_key(secret: &[u8]) -> Result<(Verifier, Vec<&'static str>), String> {
         let least = "HS256 needs at least 32 (openssl rand 32)";
         return Err(format!("the secret has {length} bytes; {least}"));
     }
-    Ok((
-        Verifier::Library(DecodingKey::from_secret(secret)),
-        algorithms,
-    ))
+    let decoding = DecodingKey::from_secret(secret).map_err(|error| error.to_string())?;
+    Ok((Verifier::Library(decoding), algorithms))
 }
 
 fn rsa_key(modulus: &[u8], exponent: &[u8]) -> Result<(Verifier, Vec<&'static str>), String> {

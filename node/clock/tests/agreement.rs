@@ -7,7 +7,7 @@ use carillon_clock::{Agreement, ClockAnswer, ClockState, Reading};
 use carillon_config::ClockConfig;
 use carillon_types::NodeId;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 const STEP_MS: i64 = 50;
 const COMPARE_MS: i64 = 250;

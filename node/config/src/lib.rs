@@ -47,6 +47,9 @@ mod telemetry;
 mod web;
 mod webhooks;
 
+// Only the features of its dependencies are used.
+use workspace_hack as _;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

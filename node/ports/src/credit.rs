@@ -73,7 +73,7 @@ impl Allowance {
         let take = |used_until_us: u64| {
             Some(used_until_us.max(now_us) + batch_us).filter(|end| *end <= now_us + burst_us)
         };
-        let taken = self.used_until_us.fetch_update(Relaxed, Relaxed, take);
+        let taken = self.used_until_us.try_update(Relaxed, Relaxed, take);
         taken.is_ok()
     }
 
@@ -123,7 +123,7 @@ impl Credit {
         let limits = (i64::from(i32::MIN), i64::from(CREDIT_MAX));
         let sum = |left| Some((i64::from(left) + credit).clamp(limits.0, limits.1) as i32);
         // The closure never fails.
-        let _ = self.left.fetch_update(Relaxed, Relaxed, sum);
+        let _ = self.left.try_update(Relaxed, Relaxed, sum);
     }
 
     /// The credit that is left, or 0.

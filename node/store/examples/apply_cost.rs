@@ -47,7 +47,7 @@ use carillon_core::timeline::delivery::DeliveryInfo;
 use carillon_core::version::ClusterVersion;
 use carillon_store::{ShardStore, Store, StoreOptions};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 const MEMBERS: usize = 10;
 const SHARDS: usize = 6;

@@ -33,7 +33,7 @@ use carillon_core::{View as _, read};
 use carillon_store::{ShardStore, Store, StoreOptions};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 
 const TEAM_USERS: u64 = 10;
 /// The mean number of a team's messages. Teams have from half as many to one and a half times as

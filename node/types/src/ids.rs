@@ -265,40 +265,55 @@ macro_rules! text_id {
 
 text_id!(
     /// A user, named by the application or its identity provider.
-    UserId, "user id", USER_ID_BYTES_MAX,
+    UserId,
+    "user id",
+    USER_ID_BYTES_MAX,
     check_user
 );
 text_id!(
     /// One of a user's devices.
-    DeviceId, "device id", ID_BYTES_MAX,
+    DeviceId,
+    "device id",
+    ID_BYTES_MAX,
     |id| OTHER_CHARACTERS.check("device id", id, ID_BYTES_MAX)
 );
 text_id!(
     /// The id that the sender chose for a message. Retries use the same one.
-    ClientMessageId, "client message id", ID_BYTES_MAX,
+    ClientMessageId,
+    "client message id",
+    ID_BYTES_MAX,
     |id| OTHER_CHARACTERS.check("client message id", id, ID_BYTES_MAX)
 );
 text_id!(
     /// The id that the caller chose for a request that creates something. Retries use the same one.
-    RequestId, "request id", ID_BYTES_MAX,
+    RequestId,
+    "request id",
+    ID_BYTES_MAX,
     |id| OTHER_CHARACTERS.check("request id", id, ID_BYTES_MAX)
 );
 text_id!(
     /// The id that the application backend chose for a custom notification.
-    NotificationId, "notification id", ID_BYTES_MAX,
+    NotificationId,
+    "notification id",
+    ID_BYTES_MAX,
     |id| OTHER_CHARACTERS.check("notification id", id, ID_BYTES_MAX)
 );
 text_id!(
     /// A tag that the application backend gives to users, to address them with broadcasts.
-    UserTag, "tag", ID_BYTES_MAX,
+    UserTag,
+    "tag",
+    ID_BYTES_MAX,
     |id| OTHER_CHARACTERS.check("tag", id, ID_BYTES_MAX)
 );
 text_id!(
     /// A conversation: a name of at most 64 bytes without ':', `direct:a,b` with `a ≤ b`,
     /// `support:team,a`, `posts:a`, `broadcast:tag`, or `thread:seq,parent`.
     /// `direct:a,a` has the notes of a user to themselves.
-    ConversationId, "conversation id", CONVERSATION_ID_BYTES_MAX,
-    check_conversation, required_version
+    ConversationId,
+    "conversation id",
+    CONVERSATION_ID_BYTES_MAX,
+    check_conversation,
+    required_version
 );
 
 /// The root and the parent in the id of a thread; none for all other ids.

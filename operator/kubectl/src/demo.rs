@@ -235,7 +235,7 @@ fn demo_key(jwks: &[u8]) -> Option<EncodingKey> {
     let mut keys = keys.filter(|key| key["retired"] != true);
     let secret = keys.find(|key| key["kid"] == KEY_ID)?["k"].as_str()?;
     let secret = BASE64_URL_SAFE_NO_PAD.decode(secret).ok()?;
-    Some(EncodingKey::from_secret(&secret))
+    EncodingKey::from_secret(&secret).ok()
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use carillon_tests::push::FakeProviders;
 use carillon_tests::{eventually, rpc};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -439,7 +439,8 @@ impl FeatureLoad {
             .messages
             .iter()
             .filter_map(|(position, state)| Some((position, state.text.as_ref()?)));
-        for (position, word) in words.choose_multiple(&mut self.rng.clone(), SEARCHES) {
+        let mut rng = StdRng::seed_from_u64(self.messages.len() as u64);
+        for (position, word) in words.sample(&mut rng, SEARCHES) {
             wait_found(&reader, word, position).await?;
         }
         Ok(())

@@ -7,7 +7,7 @@ use carillon_proto::v1;
 use carillon_tests::eventually;
 use carillon_tests::harness::Cluster;
 use carillon_tests::push::{FakeDevice, FakeProviders, Provider};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 
 use super::features::{CALL_LIMIT, retried};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use carillon_tests::harness::may_mount;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::{lost_segment, name_of};
 use crate::crash_points::{Crash, Trigger};

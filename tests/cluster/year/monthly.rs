@@ -8,7 +8,7 @@ use carillon_client::Range;
 use carillon_proto::admin::MoveReplicaRequest;
 use carillon_proto::v1;
 use carillon_tests::eventually;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::time::sleep;
 
 use super::Year;

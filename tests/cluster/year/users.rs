@@ -10,7 +10,7 @@ use carillon_tests::session::Session;
 use carillon_tests::{eventually, load};
 use futures_util::future::try_join_all;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 
 use super::ledger::{

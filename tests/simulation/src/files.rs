@@ -165,8 +165,8 @@ impl Turn {
 }
 
 replace! {
-    fn write(turn, fd: c_int, data: *const u8, size: usize) -> isize {
-        turn.write(fd, &[slice::from_raw_parts(data, size)], None)
+    fn write(turn, fd: c_int, data: *const libc::c_void, size: usize) -> isize {
+        turn.write(fd, &[slice::from_raw_parts(data.cast(), size)], None)
     }
 
     fn writev(turn, fd: c_int, parts: *const std::io::IoSlice<'_>, count: c_int) -> isize {

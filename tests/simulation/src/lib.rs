@@ -28,6 +28,10 @@
     unsafe_op_in_unsafe_fn,
     reason = "the crate implements functions of libc"
 )]
+#![expect(
+    invalid_runtime_symbol_definitions,
+    reason = "Linux passes the variadic mode of `open` like a fixed argument"
+)]
 
 /// Replaces functions of libc. A body has the turn, and returns `None` to call libc's function.
 /// Calls from within a body, and from threads outside of the simulation, always go to libc.

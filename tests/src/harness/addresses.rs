@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Mutex;
 
 use anyhow::{Result, bail};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::network::{LOOPBACK, Network};
 

@@ -33,7 +33,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::delay_line::{self, Delay, DelayLine};
 use super::{is_simulated, os, simulation};

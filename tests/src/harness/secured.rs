@@ -195,7 +195,7 @@ impl ClusterCredentials {
         Ok(encode(
             &header,
             claims,
-            &EncodingKey::from_secret(&secret(key)),
+            &EncodingKey::from_secret(&secret(key))?,
         )?)
     }
 

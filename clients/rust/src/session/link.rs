@@ -17,7 +17,7 @@ use carillon_proto::v1;
 use carillon_proto::v1::client_frame::Frame as ClientFrame;
 use carillon_proto::v1::server_frame::Frame as ServerFrame;
 use futures_util::future::BoxFuture;
-use rand::Rng;
+use rand::RngExt;
 use tokio::time::Instant;
 
 use super::{CURSOR_ACK_INTERVAL, Session, ends_session};

@@ -13,7 +13,7 @@ use carillon_client::{
 };
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 

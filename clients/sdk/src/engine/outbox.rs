@@ -16,7 +16,7 @@ use carillon_proto::limits::{CONTENT_BYTES_MAX, DRAFT_BYTES_MAX};
 use carillon_proto::v1;
 use carillon_proto::v1::attachment::Kind;
 use prost::Message as _;
-use rand::Rng;
+use rand::RngExt;
 
 use super::io::Effect;
 use super::time::Retry;

@@ -7,7 +7,7 @@
 use std::cell::Cell;
 
 use carillon_proto::backoff::Backoff;
-use rand::Rng;
+use rand::RngExt;
 
 /// An upload that the object store rejects counts against the user's daily budget, so retries wait
 /// longer.
@@ -89,15 +89,15 @@ impl Retry {
         clock.has_reached(self.at_ms)
     }
 
-    pub(super) fn fail(&mut self, clock: &Clock, random: &mut impl Rng) {
+    pub(super) fn fail(&mut self, clock: &Clock, random: &mut impl RngExt) {
         self.wait(&Backoff::CLIENT, clock, random);
     }
 
-    pub(super) fn fail_upload(&mut self, clock: &Clock, random: &mut impl Rng) {
+    pub(super) fn fail_upload(&mut self, clock: &Clock, random: &mut impl RngExt) {
         self.wait(&UPLOAD_BACKOFF, clock, random);
     }
 
-    fn wait(&mut self, backoff: &Backoff, clock: &Clock, random: &mut impl Rng) {
+    fn wait(&mut self, backoff: &Backoff, clock: &Clock, random: &mut impl RngExt) {
         let whole_ms = backoff.whole_wait(self.failures).as_millis() as u64;
         self.failures = self.failures.saturating_add(1);
         self.at_ms = clock.after(random.random_range(whole_ms / 2..=whole_ms));

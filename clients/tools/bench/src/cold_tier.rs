@@ -13,7 +13,7 @@ use carillon_client::{
 };
 use clap::Args;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 

@@ -91,7 +91,7 @@ async fn write(clock: Clock, fleet: Arc<Fleet>, writers: Arc<Writers>, ticker: T
     let run: u64 = rand::random();
     let mut rng = StdRng::seed_from_u64(run);
     let mut schedule = Schedule::new(Arrival::Poisson, f64::from(rate), clock.now_ns());
-    for number in 0_usize.. {
+    for number in 0..usize::MAX {
         let due = schedule.due(clock.now_ns(), &mut rng);
         let writer = number % WRITERS.len();
         let paused_until = writers.paused_until[writer].load(Ordering::Relaxed);

@@ -49,8 +49,8 @@ pub async fn run(arguments: &MergeArguments, targets: &Targets) -> anyhow::Resul
     // Pairs shards with adjacent slots. Shard 0 is the meta group.
     shards.retain(|shard| shard.shard_id != 0);
     shards.sort_by_key(|shard| shard.slot_first);
-    let pairs = shards.chunks_exact(2).take(arguments.merges as usize);
-    let pairs: Vec<u32> = pairs.map(|pair| pair[0].shard_id).collect();
+    let pairs = shards.as_chunks().0.iter().take(arguments.merges as usize);
+    let pairs: Vec<u32> = pairs.map(|[left, _]| left.shard_id).collect();
 
     let load = SteadyLoad::start(&arguments.load, targets).await?;
     say(&format!("merging {} pairs of shards", pairs.len()));

@@ -9,7 +9,7 @@ use anyhow::{Context, bail};
 use carillon_client::{AdminClient, Client, ConversationId, admin_proto as proto, text};
 use clap::Args;
 use indicatif::ProgressBar;
-use rand::{RngCore as _, SeedableRng, rngs::StdRng};
+use rand::{Rng as _, rngs::StdRng};
 use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -116,7 +116,7 @@ pub(super) async fn fill(bytes: u64, targets: &Targets) -> anyhow::Result<u64> {
     let client = Arc::new(client);
     let rooms = (0..FILLED).map(|n| ConversationId::direct(&user, &format!("{user}-away-{n}")));
     let rooms: Vec<ConversationId> = rooms.collect();
-    let mut rng = StdRng::from_os_rng();
+    let mut rng = rand::make_rng::<StdRng>();
     let mut filler = vec![0; FILLER_BYTES];
 
     say(&format!("storing {} MiB", bytes >> 20));

@@ -13,7 +13,7 @@ use carillon_proto::v1::chat_client::ChatClient;
 use futures_util::stream::{StreamExt, TryStreamExt};
 use rand::rngs::StdRng;
 use rand::seq::index;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};

@@ -14,3 +14,6 @@ pub mod failure;
 pub mod format;
 pub mod output;
 pub mod program;
+
+// Only the features of its dependencies are used.
+use workspace_hack as _;

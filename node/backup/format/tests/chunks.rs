@@ -8,7 +8,7 @@ use carillon_backup_format::{
 };
 use carillon_core::{Slot, SlotRange};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 type State = BTreeMap<Vec<u8>, Vec<u8>>;
 

@@ -6,7 +6,7 @@ use carillon_control::placement::Zone;
 use carillon_control::streams::{Client, NodeReport, Proximity, Readiness, Scheduler};
 use carillon_types::ids::{NodeId, UserId};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 /// The default of `clients.redirects_per_s`.
 pub const REDIRECTS_PER_S: u32 = 500;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use carillon_api::error::{Failure, Reason};
 use carillon_core::UserId;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::admission::CREDENTIALS_CHECK_INTERVAL;
 use crate::connect::Streams;

@@ -10,7 +10,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use carillon_config::DRAIN_STREAMS_PER_S_MIN;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
 use tokio::time::Instant;
 

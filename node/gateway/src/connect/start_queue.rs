@@ -18,7 +18,7 @@ use std::time::Duration;
 use carillon_api::error::{Failure, Reason};
 use carillon_ports::overload::{OverloadMonitor, Priority};
 use parking_lot::Mutex;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 

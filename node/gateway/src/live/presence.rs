@@ -31,7 +31,7 @@ use carillon_proto::v1::server_frame::Frame;
 use carillon_routing::query::{self, DeviceLocation, UserDevices, UserPresence};
 use carillon_routing::scatter_gather::in_order;
 use parking_lot::Mutex;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout_at};
 

@@ -17,7 +17,7 @@ use carillon_core::NodeId;
 use carillon_proto::v1::NodeAddress;
 use carillon_telemetry::trace::Tracer;
 use parking_lot::Mutex;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use tokio::sync::watch;
 use tokio::time::Instant;

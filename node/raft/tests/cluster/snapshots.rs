@@ -174,18 +174,14 @@ async fn group_starts_from_existing_state() {
     }
     assert_eq!(cluster.converged(20).await, payloads(0..20));
     assert_eq!(cluster.nodes[2].installs(), 1);
-    for node_index in 0..3 {
-        let mut members = cluster.nodes[node_index].group().status().voters;
+    for node in &cluster.nodes[..3] {
+        let mut members = node.group().status().voters;
         members.sort_unstable();
         assert_eq!(members, voters);
     }
     // Restarts all nodes: two with their flushed state, one with only its initial state.
-    for node_index in 0..2 {
-        cluster.nodes[node_index]
-            .group()
-            .flush_and_purge(Retention::NONE)
-            .await
-            .unwrap();
+    for node in &cluster.nodes[..2] {
+        node.group().flush_and_purge(Retention::NONE).await.unwrap();
     }
     for node_index in 0..3 {
         cluster.stop(node_index).await;

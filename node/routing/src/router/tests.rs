@@ -12,7 +12,7 @@ use carillon_core::merge::MergeId;
 use futures_util::FutureExt as _;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use self::fixture::{
     ArrivedOperation, Fixture, LATE, Node, Outcomes, PATIENCE, SHARD, SLOT, epoch, replied, reply,

@@ -14,7 +14,7 @@ use carillon_search_index::{
     ContentKind, Document, Index, Options, Order, Page, Query, Scope, open,
 };
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const WORDS: usize = 100_000;
 const SEARCHES: usize = 200;

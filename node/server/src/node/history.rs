@@ -35,7 +35,7 @@ impl Node {
     /// Takes a sample at each multiple of [`STEP_MS`] in cluster time, until the node stops.
     pub(super) async fn record_history(self: Arc<Self>) {
         let (mut before, mut before_at) = (self.totals(), Instant::now());
-        for number in 1_u64.. {
+        for number in 1..u64::MAX {
             let now_ms = clock::now().0;
             // The timer may have fired a little before or after its step. Starting from the nearest
             // step neither repeats nor skips one.

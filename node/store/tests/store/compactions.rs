@@ -10,7 +10,7 @@ use carillon_core::ids::ShardId;
 use carillon_core::{View as _, keys};
 use carillon_store::{ShardStore, Store, StoreOptions, WarmTier};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::snapshots::install;
 use crate::states::{clock, key, slots};

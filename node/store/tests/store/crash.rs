@@ -14,7 +14,7 @@ use carillon_core::ids::{ShardId, Slot, SlotRange};
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_store::{SnapshotFile, Store, StoreOptions};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::states::{self, applied, assert_is, clock, commit, slots};
 
@@ -77,7 +77,7 @@ fn write_until_killed(store: &Store) {
     let mut shards: Vec<_> = (0..SHARDS)
         .map(|id| store.shard(ShardId(id), shard_slots(ShardId(id))).unwrap())
         .collect();
-    for round in 0_u64.. {
+    for round in 0..u64::MAX {
         for shard in &mut shards {
             let n = applied(shard) + 1;
             commit(shard, n);

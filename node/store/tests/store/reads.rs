@@ -7,7 +7,7 @@ use carillon_core::ids::ShardId;
 use carillon_core::{ReadView, View, keys};
 use carillon_store::{Interruption, Store, StoreError, StoreOptions, contain};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::states::{self, clock, slots};
 

@@ -9,7 +9,7 @@ use carillon_core::ReadView;
 use carillon_core::ids::{ShardId, SlotRange};
 use carillon_store::{ShardSnapshot, ShardStore, SnapshotFile, Store, StoreError};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::states::{self, assert_is, clock, commit, contents, expected, slots};
 

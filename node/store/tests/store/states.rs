@@ -10,7 +10,7 @@ use carillon_core::records::ShardClock;
 use carillon_core::{ReadView, View, keys};
 use carillon_store::{MergedShard, ShardBatch, ShardStore, SplitOff, Store, StoreOptions};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 pub type State = BTreeMap<Vec<u8>, Vec<u8>>;
 

@@ -6,7 +6,7 @@ use carillon_core::ids::ShardId;
 use carillon_core::{View, keys};
 use carillon_store::{Store, StoreOptions};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::states::{self, clock, key, slots};
 

@@ -33,36 +33,44 @@ macro_rules! number {
 number!(
     /// A position in a conversation's timeline: 1, 2, 3 … without gaps; 0 is before the first
     /// entry.
-    Seq, u64
+    Seq,
+    u64
 );
 number!(
     /// A position in a user's inbox: 1, 2, 3 … without gaps; 0 is before the first entry.
-    InboxSeq, u64
+    InboxSeq,
+    u64
 );
 number!(
     /// A message's global id: 42 bits of milliseconds since 2025-01-01 UTC, 12 bits of shard id, 10
     /// bits of counter. Within a shard, ids grow with time.
-    MessageId, u64
+    MessageId,
+    u64
 );
 number!(
     /// A shard: a contiguous range of slots, replicated by one Raft group.
-    ShardId, u32
+    ShardId,
+    u32
 );
 number!(
     /// A node of the cluster.
-    NodeId, u64
+    NodeId,
+    u64
 );
 number!(
     /// A replica of a shard. Ids of removed replicas are never reused.
-    ReplicaId, u64
+    ReplicaId,
+    u64
 );
 number!(
     /// The version of the shard map. Each change increases it.
-    Epoch, u64
+    Epoch,
+    u64
 );
 number!(
     /// Milliseconds since the Unix epoch.
-    TimestampMs, i64
+    TimestampMs,
+    i64
 );
 
 /// A replica of a shard on a node.

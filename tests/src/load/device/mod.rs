@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_proto::v1;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

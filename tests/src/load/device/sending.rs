@@ -1,7 +1,7 @@
 //! Creates and sends a device's messages, retries them, and handles the answers.
 
 use carillon_proto::v1::{self, client_frame};
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::time::Instant;
 use tonic::Code;
 

@@ -1,7 +1,7 @@
 //! Starts a device's unary calls and read marks, and handles their results.
 
 use carillon_proto::v1::{self, client_frame};
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 

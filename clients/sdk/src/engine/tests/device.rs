@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use carillon_client::{ClientError, Event};
 use carillon_proto::v1;
 use futures_util::FutureExt as _;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::cluster::{self, Cluster, TEAM};

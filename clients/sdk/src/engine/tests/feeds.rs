@@ -1,6 +1,6 @@
 //! A feed during changes, moves, lost calls and reconnects.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IteratorRandom;
 
 use super::{Run, SEEDS};

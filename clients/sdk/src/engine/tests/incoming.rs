@@ -1,6 +1,6 @@
 //! The queue of incoming messages, while calls are lost, the inbox is skipped and the app dies.
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Run, STEPS};
 use crate::engine::NextIncoming;

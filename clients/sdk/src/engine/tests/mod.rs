@@ -17,7 +17,7 @@ use carillon_proto::v1;
 use carillon_proto::v1::message::Body;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use self::cluster::{Cluster, RETRY_AGE_MAX_MS, TEAM};
 use self::device::{Device, TIMELINE};

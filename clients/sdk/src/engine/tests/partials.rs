@@ -3,7 +3,7 @@
 use carillon_proto::v1;
 use carillon_proto::v1::ephemeral_event::Kind;
 use carillon_proto::v1::message::Body;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::Run;
 use super::cluster::TEAM;

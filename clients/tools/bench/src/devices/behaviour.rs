@@ -361,7 +361,7 @@ impl Devices {
         let mut permit = Some(permit);
         let mut backoff = Backoff::CLIENT;
         let mut failures = 0_usize;
-        for node in user.. {
+        for node in user..usize::MAX {
             let connected = timeout(CONNECT_LIMIT, self.connect(user, node)).await;
             let pause = match connected.unwrap_or_else(|_| Err("no Welcome in time".to_owned())) {
                 Ok(inbox_head) => {

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use clap::ValueEnum;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::load::meter::Nanos;
 use crate::population::direct;

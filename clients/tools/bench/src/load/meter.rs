@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use hdrhistogram::Histogram;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde::Serialize;
 use tokio::sync::Notify;
 

@@ -4,7 +4,7 @@ use carillon_core::{ClientMessageId, ConversationId, UserId};
 use carillon_import_export::{Format, Message, Omission, ReadError, fit};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 
 use crate::support::{Parsed, lines, zipped};

@@ -301,7 +301,7 @@ fn rejects_ambiguous_encodings() {
 #[test]
 fn accepted_content_can_be_decoded() {
     use rand::rngs::StdRng;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
 
     let seed = std::env::var("CARILLON_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("seed {seed}");

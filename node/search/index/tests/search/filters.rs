@@ -8,7 +8,7 @@ use carillon_search_index::{
     Filter, Hit, Index, OpenIndex, Options, Order, Page, Query, QueryError, QueryInput,
     QueryLimitError, Scope, SearchError, open,
 };
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::word_forms::languages;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use carillon_search_index::{
     ContentKind, Document, Index, Options, Order, Page, Scope, Writer, open, words,
 };
-use rand::Rng;
+use rand::RngExt;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;

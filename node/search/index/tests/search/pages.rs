@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use carillon_search_index::{Document, HITS_MAX, Options, Order, Page, Scope, SearchError, open};
-use rand::Rng;
+use rand::RngExt;
 
 use crate::{index_of, message, query, random};
 
@@ -14,7 +14,7 @@ use crate::{index_of, message, query, random};
 const NUMBERS_PER_SEQ: u64 = 4;
 
 /// Returns messages of many conversations, several of them with the same time.
-fn some(random: &mut impl Rng, seqs: std::ops::Range<u64>) -> Vec<Document> {
+fn some(random: &mut impl RngExt, seqs: std::ops::Range<u64>) -> Vec<Document> {
     let mut messages = Vec::new();
     for seq in seqs {
         let conversation = format!("c{}", random.random_range(0..20));

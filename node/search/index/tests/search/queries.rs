@@ -4,7 +4,7 @@ use carillon_search_index::{
     Order, Page, QUERY_CHARACTERS_MAX, QUERY_DEPTH_MAX, QUERY_WORDS_MAX, QueryLimitError, Scope,
 };
 use proptest::prelude::*;
-use rand::Rng;
+use rand::RngExt;
 
 use crate::{index_of, message, ms, parse, query, random, search};
 

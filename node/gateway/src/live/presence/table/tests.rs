@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 
@@ -83,7 +83,7 @@ fn each_stream_ends_with_what_its_reader_may_see_and_gets_nothing_twice() {
             vec![user(number)]
         } else {
             let count = rng.random_range(0..USERS);
-            let users = BTreeSet::from_iter((0..USERS).map(user).choose_multiple(&mut rng, count));
+            let users = BTreeSet::from_iter((0..USERS).map(user).sample(&mut rng, count));
             screens[number].retain(|id, _| users.contains(id));
             for id in &users {
                 screens[number].entry(id.clone()).or_default();

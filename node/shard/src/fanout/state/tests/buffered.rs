@@ -5,7 +5,7 @@ use std::time::Duration;
 use carillon_api::convert::Envelope;
 use carillon_core::command::Command;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::Instant;
 
 use super::*;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use carillon_core::command::Command;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::super::overload::{OVERLOAD_TICKS, UNANSWERED_TICKS_MAX};
 use super::super::window::{SIZE_INITIAL, SIZE_MIN};
