@@ -10,11 +10,11 @@
   </licenses>
 
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <grpc.version>1.85.1</grpc.version>
+    <grpc.version>1.86.0</grpc.version>
     <jjwt.version>0.13.0</jjwt.version>
-    <protobuf.version>4.36.2</protobuf.version>
+    <protobuf.version>4.37.1</protobuf.version>
     <generated>${project.build.directory}/generated-sources</generated>
   </properties>
 
@@ -81,7 +81,7 @@
       <plugin>
         <groupId>org.codehaus.mojo</groupId>
         <artifactId>exec-maven-plugin</artifactId>
-        <version>3.6.4</version>
+        <version>3.8.1</version>
         <executions>
           <execution>
             <phase>initialize</phase>
@@ -101,12 +101,12 @@
       <plugin>
         <groupId>io.github.ascopes</groupId>
         <artifactId>protobuf-maven-plugin</artifactId>
-        <version>3.10.3</version>
+        <version>5.1.14</version>
         <executions>
           <execution>
             <goals><goal>generate</goal></goals>
             <configuration>
-              <protocVersion>${protobuf.version}</protocVersion>
+              <protoc>${protobuf.version}</protoc>
               <sourceDirectories>
                 <sourceDirectory>${generated}/contract</sourceDirectory>
               </sourceDirectories>

@@ -16,7 +16,7 @@
     <dependency>
       <groupId>org.robolectric</groupId>
       <artifactId>robolectric</artifactId>
-      <version>4.18.1</version>
+      <version>4.19</version>
       <exclusions>
         <!-- Android's native graphics and SQLite, which the SDK does not use. -->
         <exclusion>

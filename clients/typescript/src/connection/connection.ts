@@ -106,7 +106,7 @@ export class Connection {
   constructor(options: ConnectionOptions) {
     const { endpoints = [globalThis.location?.origin], cursor, stream = true } = options;
     STANDALONE: if (!globalThis.WebSocket) {
-      throw new Error("cannot create a Chat: it needs Node.js 22 or later, or a global WebSocket");
+      throw new Error("cannot create a Chat: it needs Node.js 26 or later, or a global WebSocket");
     }
     // localStorage returns a string or null.
     if (cursor != null && cursor !== "now") this.#inbox = new ReorderBuffer((this.#cursor = Number(cursor)));

@@ -98,7 +98,7 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
   after(ATTEMPT_MS, onTimeout);
   socket.onopen = () => send({ hello: owner.hello() });
   socket.onclose = onClose;
-  // Node.js 22 emits only this if no server answers. Elsewhere a close event follows, which may have a reason.
+  // Node.js may emit only this if no server answers. Elsewhere a close event follows, which may have a reason.
   socket.onerror = () => setTimeout(onClose, 10);
   socket.onmessage = ({ data }) => {
     if (hasEnded) return;
