@@ -1,7 +1,7 @@
 # The tools of `make run`, for the dev container and for compose.yaml.
-FROM rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
+FROM rust:1.100-bookworm@sha256:ade39a710ef85f3506cffcfec3e8a24ba090badef1dff2fb798f71d878833fea
 RUN apt-get update \
- && apt-get install --yes --no-install-recommends libclang-dev python3-venv unzip \
+ && apt-get install --yes --no-install-recommends libclang-dev unzip \
  && rm -rf /var/lib/apt/lists/* \
  && git config --system safe.directory '*'
 # One volume at /cache keeps the downloads, the build output and the demo's messages.

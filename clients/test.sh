@@ -5,8 +5,6 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/environment.sh
-# scripts/build/install-tools.sh puts Go there if the machine has none.
-PATH=$CARILLON_CACHE/go/bin:$PATH
 
 PARTS=(sdk typescript web-chat console python kotlin android swift old_node backend keycloak conformance)
 declare -A SCRIPTS=([android]=clients/kotlin/robolectric/test.sh [old_node]=clients/conformance/old-client.sh

@@ -38,7 +38,7 @@ run_cargo() {
 # compile without inlining and debug information, because their build takes longer than their work.
 run_go() {
     GOFLAGS=-modcacherw GOPATH=$CARILLON_CACHE/go/path GOCACHE=$CARILLON_CACHE/go/build GOGC=400 \
-        CGO_ENABLED=${CGO_ENABLED:-0} "${GO:-go}" "$1" -trimpath -buildvcs=false \
+        CGO_ENABLED=${CGO_ENABLED:-0} go "$1" -trimpath -buildvcs=false \
         -gcflags 'all=-l -dwarf=false' "${@:2}"
 }
 

@@ -24,7 +24,7 @@ jobs:
     timeout-minutes: 180
     # No test may be skipped, so the job needs Debian's browsers, and root for namespaces and loop devices.
     container:
-      image: rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
+      image: rust:1.100-bookworm@sha256:ade39a710ef85f3506cffcfec3e8a24ba090badef1dff2fb798f71d878833fea
       options: --privileged --init
       # The test bed's containerd cannot put an overlay file system on the container's own.
       volumes: [/cache]
@@ -36,8 +36,5 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: tests/release/validate-olm/go.mod
-          cache: false
+      - uses: ./.github/actions/languages
       - run: .ci/run ${{ matrix.suite }}

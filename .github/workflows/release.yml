@@ -21,13 +21,14 @@ jobs:
           - { runner: ubuntu-24.04-arm, architecture: aarch64 }
     runs-on: ${{ matrix.runner }}
     # The programs need the glibc version of this image, or a newer one.
-    container: rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
+    container: rust:1.100-bookworm@sha256:ade39a710ef85f3506cffcfec3e8a24ba090badef1dff2fb798f71d878833fea
     timeout-minutes: 120
     env:
       CARGO_TARGET_DIR: /tmp/target
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: ./.github/actions/languages
       - name: Check that the tag matches the version
         run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Check that the promised contract has all calls of this release
@@ -67,7 +68,7 @@ jobs:
     timeout-minutes: 180
     # ci.yml explains these settings.
     container:
-      image: rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
+      image: rust:1.100-bookworm@sha256:ade39a710ef85f3506cffcfec3e8a24ba090badef1dff2fb798f71d878833fea
       options: --privileged --init
       volumes: [/cache]
     env:
@@ -78,10 +79,7 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: tests/release/validate-olm/go.mod
-          cache: false
+      - uses: ./.github/actions/languages
       - uses: actions/download-artifact@v4
         with:
           name: dist-x86_64
@@ -100,10 +98,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: tests/release/validate-olm/go.mod
-          cache: false
+      - uses: ./.github/actions/languages
       - name: Test the publishing with a local registry
         run: make test-release VALIDATE_OLM=1
       - uses: actions/download-artifact@v4

@@ -28,7 +28,7 @@ for language; do
             cp pom.xml "$out/carillon-backend-$version.pom"
             ;;
         node)
-            PATH=$("$root/scripts/build/node.sh"):$PATH
+            "$root/scripts/build/require.sh" node
             npm ci --loglevel=error --no-audit --no-fund
             npm pack --loglevel=error --pack-destination "$out"
             ;;

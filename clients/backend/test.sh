@@ -14,7 +14,7 @@ if [ ! -x "$CARILLON_NODE_BIN" ]; then
     exit 1
 fi
 venv=$("$root/tests/compatibility/venv.sh")
-PATH=$("$root/scripts/build/node.sh"):$PATH
+"$root/scripts/build/require.sh" node
 "$venv/bin/ruff" check --quiet --no-cache "$here"
 "$venv/bin/ruff" format --quiet --no-cache --diff "$here"
 

@@ -16,5 +16,5 @@ fi
 rm -rf "$out"
 mkdir -p "$out"
 git archive "$COMMIT:clients/typescript" src test/runner | tar --extract --directory "$out"
-PATH=$(scripts/build/node.sh):$PATH clients/typescript/node_modules/.bin/esbuild "$out/test/runner/node.ts" \
+clients/typescript/node_modules/.bin/esbuild "$out/test/runner/node.ts" \
     --bundle --platform=node --format=esm --log-level=warning --outfile="$out/runner.mjs"

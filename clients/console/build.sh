@@ -3,7 +3,7 @@
 # Run it after a change of this app, of clients/typescript or of a runbook. With --check it only compares.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
-PATH=$(../../scripts/build/node.sh):$PATH
+../../scripts/build/require.sh node
 
 for package in ../typescript .; do
     (cd "$package" && { npm ls >/dev/null 2>&1 || npm ci; })

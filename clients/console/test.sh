@@ -4,7 +4,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 . ../../scripts/environment.sh
-PATH=$(../../scripts/build/node.sh):$PWD/node_modules/.bin:$PATH
+../../scripts/build/require.sh node
+PATH=$PWD/node_modules/.bin:$PATH
 
 ./build.sh --check
 node generate.mjs

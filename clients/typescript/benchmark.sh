@@ -7,7 +7,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 . ../../scripts/environment.sh
-PATH=$(../../scripts/build/node.sh):$PATH
+../../scripts/build/require.sh node
 [ $# != 0 ] || set -- list timeline room size
 
 ./build.sh

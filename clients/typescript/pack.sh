@@ -3,7 +3,7 @@
 set -euo pipefail
 destination=$(cd "${1:-.}" && pwd)
 cd "$(dirname "${BASH_SOURCE[0]}")"
-PATH=$(../../scripts/build/node.sh):$PATH
+../../scripts/build/require.sh node
 
 ./build.sh >&2
 archive=$(npm pack --silent --pack-destination "$destination")

@@ -4,7 +4,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 . ../../scripts/environment.sh
-PATH=$(../../scripts/build/node.sh):$PWD/node_modules/.bin:$PATH
+../../scripts/build/require.sh node
+PATH=$PWD/node_modules/.bin:$PATH
 command -v "${CHROMIUM:-chromium}" >/dev/null || ../../scripts/build/install-tools.sh clients
 
 ./build.sh

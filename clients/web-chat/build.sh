@@ -4,7 +4,7 @@
 # only compares.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-PATH=$("$here/../../scripts/build/node.sh"):$PATH
+"$here/../../scripts/build/require.sh" node
 
 cd "$here/../typescript"
 npm ls >/dev/null 2>&1 || npm ci

@@ -5,7 +5,7 @@ set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$(cd "$here/../.." && pwd)
 source "$root/scripts/environment.sh"
-PATH=$("$root/scripts/build/node.sh"):$PATH
+"$root/scripts/build/require.sh" node
 venv=$("$root/tests/compatibility/venv.sh")
 export CARILLON_NODE_BIN=${CARILLON_NODE_BIN:-$CARILLON_BIN_DIR/carillon-node} PYTHONDONTWRITEBYTECODE=1
 

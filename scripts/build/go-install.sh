@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds a tool from the Go module proxy into $CARILLON_CACHE/bin, unless that version is there.
-#   [GO=PATH] scripts/build/go-install.sh PACKAGE VERSION [FLAG-OF-GO]...
+#   scripts/build/go-install.sh PACKAGE VERSION [FLAG-OF-GO]...
 set -euo pipefail
 . "$(dirname "$0")/../environment.sh"
 package=${1:?usage: scripts/build/go-install.sh PACKAGE VERSION}
@@ -12,11 +12,7 @@ bin=$CARILLON_CACHE/bin
 if [ "$(cat "$bin/$name.version" 2>/dev/null)" = "$version" ] && [ -x "$bin/$name" ]; then
     exit
 fi
-command -v "${GO:-go}" >/dev/null || {
-    echo "error: cannot build $name: Go is not installed" >&2
-    echo "  do:  install Go 1.25.7 or newer" >&2
-    exit 1
-}
+"$(dirname "$0")/require.sh" go
 echo "installs: $name $version (compiles for a minute or two, once)"
 if ! log=$(GOBIN=$bin run_go install -ldflags '-s -w' "${@:3}" "$package@$version" 2>&1); then
     echo "$log" >&2

@@ -17,7 +17,7 @@ if [ ! -d "$tools" ]; then
         --no-build-isolation --target "$work/python" --requirement "$here/requirements-push.txt" >&2
     mv "$work/python/http_ece" "$work/python/googleapiclient/discovery_cache/documents/fcm.v1.json" "$work"
     rm -rf "$work/python"
-    PATH=$("$scripts/node.sh"):$PATH npm install --loglevel error --ignore-scripts --no-audit --no-fund \
+    npm install --loglevel error --ignore-scripts --no-audit --no-fund \
         --prefix "$work" "@parse/node-apn@$NODE_APN_VERSION" >&2
     mv "$work" "$tools"
 fi

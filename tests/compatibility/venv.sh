@@ -5,26 +5,14 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
 venv=$cache/venv
 
-if ! python3 -c 'import venv, ensurepip' >/dev/null 2>&1; then
-    "$here/../../scripts/build/install-tools.sh" test >&2
-    python3 -c 'import venv, ensurepip' || {
-        echo "error: python3 cannot create virtual environments" >&2
-        echo "  do:  apt-get install python3-venv" >&2
-        exit 1
-    }
-fi
-python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' || {
-    echo "error: $(python3 --version) is too old for what these tests use" >&2
-    echo "  do:  install Python 3.11 or newer" >&2
-    exit 1
-}
+"$here/../../scripts/build/require.sh" python
 
 mkdir -p "$cache"
 # Parallel runs share the cache, so only one may write to it at a time.
 exec 9>"$cache/venv.lock"
 flock 9
 # Recreate the environment when its requirements or its Python have changed.
-requirements=$(sha256sum "$here/requirements.txt" "$here/requirements-go.txt" | cut -c 1-16 | tr '\n' ' ')
+requirements=$(sha256sum "$here/requirements.txt" | cut -c 1-16 | tr '\n' ' ')
 key="$requirements$(python3 -VV | tr '\n' ' ')"
 if [ "$(cat "$venv/.made-for" 2>/dev/null)" != "$key" ] || ! "$venv/bin/python" -c '' 2>/dev/null; then
     echo "creating the Python environment $venv" >&2

@@ -259,7 +259,7 @@ class Kubernetes(Installation):
         run(BED / "up")
         self.addCleanup(run, BED / "down", "--keep-logs")
         os.environ["KUBECONFIG"] = str(CACHE / "kubernetes/run/admin.kubeconfig")
-        os.environ["PATH"] = f"{run('scripts/build/node.sh')}:{CACHE}/kubernetes/bin:{os.environ['PATH']}"
+        os.environ["PATH"] = f"{CACHE}/kubernetes/bin:{os.environ['PATH']}"
         registry = self.publish()
         run(
             "helm", "install", "carillon", f"oci://{registry}/charts/carillon", "--version", VERSION, "--plain-http",

@@ -63,7 +63,7 @@ def packed(pattern):
 class Packages(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        os.environ["PATH"] = f"{run('scripts/build/node.sh')}:{os.environ['PATH']}"
+        run("scripts/build/require.sh", "node", "java", "maven")
         os.environ["MAVEN_OPTS"] = "-XX:TieredStopAtLevel=1"
         cls.version = run("scripts/release/version.py")
         cls.name = f"carillon-{cls.version}-linux-{platform.machine()}"

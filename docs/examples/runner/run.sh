@@ -10,7 +10,7 @@ if [ ! -f "$here/../$name/server.ts" ]; then
     echo "error: no example app has the name '$name'; use assistant, marketplace, live-room, social or team" >&2
     exit 2
 fi
-PATH=$("$root/scripts/build/node.sh"):$PATH
+"$root/scripts/build/require.sh" node
 work=${CARILLON_EXAMPLES_DIR:-$CARILLON_CACHE/examples}
 npm=(npm --loglevel=error --no-audit --no-fund --no-update-notifier --prefer-offline)
 

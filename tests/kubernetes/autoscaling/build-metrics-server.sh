@@ -4,7 +4,6 @@ set -euo pipefail
 . "$(dirname "$0")/../cluster/lib/settings.sh"
 . "$ROOT/scripts/environment.sh"
 
-# It needs Go 1.24.12.
 VERSION=v0.8.1
 MODULE=sigs.k8s.io/metrics-server
 out=$STATE/metrics-server-$VERSION

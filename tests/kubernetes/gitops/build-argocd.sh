@@ -4,7 +4,7 @@ set -euo pipefail
 . "$(dirname "$0")/../cluster/lib/settings.sh"
 . "$ROOT/scripts/environment.sh"
 
-# It needs Go 1.25. The module of v3.2.12 does not compile.
+# The module of v3.2.12 does not compile.
 VERSION=v3.2.11
 MODULE=github.com/argoproj/argo-cd/v3
 out=$STATE/argocd-$VERSION

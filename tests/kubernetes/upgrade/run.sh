@@ -28,7 +28,7 @@ if [ "${CARILLON_BASELINE_RELEASE%.*}" = "${CARILLON_PRESENT_RELEASE%.*}" ]; the
     echo "  do:  set BASELINE to a commit of the previous minor release" >&2
     exit 1
 fi
-PATH=$(scripts/build/node.sh):$PATH
+scripts/build/require.sh node
 
 # build_images TAG SOURCE PROGRAMS: each build packs its images with its own script.
 build_images() {

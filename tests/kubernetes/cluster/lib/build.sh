@@ -6,21 +6,17 @@ set -euo pipefail
 . "$(dirname "$0")/settings.sh"
 . "$ROOT/scripts/environment.sh"
 
-GO_MINOR_MIN=24
 # The version in kube/go.mod.
 KUBERNETES=1.34.4
 # The newest patch release of it on conda-forge.
 KUBERNETES_PREBUILT=1.34.3
 COMPONENTS=(kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy kubectl)
 
-minor=$(GOTOOLCHAIN=local go env GOVERSION 2>/dev/null | sed -n 's/^go1\.\([0-9]*\).*/\1/p' || true)
-[ "${minor:-0}" -ge $GO_MINOR_MIN ] ||
-    fail "the test bed is built with Go 1.$GO_MINOR_MIN or newer, and this machine has ${minor:+only 1.}${minor:-none}" \
-        "install it, or set KUBECONFIG to use another cluster"
+"$ROOT/scripts/build/require.sh" go
 [ "${1:-}" != --check ] || exit 0
 
 key=$(cd "$BED" && find kube addons pause lib/build.sh -type f | LC_ALL=C sort | xargs cat |
-    sha256sum | cut -c 1-16)-go1.$minor
+    sha256sum | cut -c 1-16)-$(go env GOVERSION)
 if [ "$(cat "$BIN/made-for" 2>/dev/null)" = "$key" ]; then
     exit
 fi
