@@ -79,7 +79,7 @@ class Device:
         process.stdin.close()
         try:
             await asyncio.wait_for(asyncio.gather(process.wait(), self._reader), self._wait_seconds)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             raise Failure(f"a process of {self.name} survived its process group") from None
 
     async def stop(self) -> None:
@@ -87,7 +87,7 @@ class Device:
         self._process.stdin.close()
         try:
             code = await asyncio.wait_for(self._process.wait(), self._wait_seconds)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             raise Failure(f"{self.name} did not exit at the end of its input") from None
         await self.kill()
         if code != 0:
@@ -121,7 +121,7 @@ class Device:
             left = deadline - asyncio.get_running_loop().time()
             try:
                 await asyncio.wait_for(self._printed.wait(), left)
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 return False
 
     def raise_failure(self) -> None:

@@ -35,7 +35,7 @@ def fits(pattern: dict, actual: dict) -> bool:
 
 
 def all_fit(patterns: list[dict], actual: list[dict]) -> bool:
-    return len(patterns) == len(actual) and all(map(fits, patterns, actual))
+    return len(patterns) == len(actual) and all(map(fits, patterns, actual, strict=True))
 
 
 def view_fits(expected: dict, view: dict | None) -> bool:

@@ -65,7 +65,7 @@ class Schedule:
         self._numbers = itertools.count(1)
         self._task = self._loop.create_task(self._run())
 
-    def __enter__(self) -> "Schedule":
+    def __enter__(self) -> Schedule:
         return self
 
     def __exit__(self, *_: object) -> None:

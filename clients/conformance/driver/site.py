@@ -237,7 +237,7 @@ class Site:
         )
         try:
             output, _ = await asyncio.wait_for(command.communicate(), self._wait_seconds)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             command.kill()
             raise Failure(f"the backup is not complete after {self._wait_seconds} s") from None
         if command.returncode != 0:

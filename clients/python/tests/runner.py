@@ -4,12 +4,11 @@ import asyncio
 import json
 import sys
 from collections.abc import AsyncIterable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import carillon_client as carillon
 from carillon_client import Chat, ChatError, NewMessage
 
-T = TypeVar("T")
 Json = dict[str, Any]
 
 
@@ -71,7 +70,7 @@ def feed_screen(snapshot: carillon.FeedSnapshot) -> Json:
     }
 
 
-async def show(view: AsyncIterable[T], screen: Callable[[T], Json]) -> None:
+async def show[T](view: AsyncIterable[T], screen: Callable[[T], Json]) -> None:
     async for snapshot in view:
         write(screen(snapshot))
 

@@ -16,12 +16,11 @@ import uuid
 import zlib
 from collections.abc import AsyncIterable, AsyncIterator, Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import carillon_client as carillon
 from carillon_client import Chat, ChatError, ConnectionState, DeliveryState, NewMessage
 
-T = TypeVar("T")
 ENDPOINT = os.environ["CARILLON_ENDPOINT"]
 UNREACHABLE = "http://127.0.0.1:1"
 WAIT_SECONDS_MAX = 60
@@ -38,7 +37,7 @@ def thread_statuses() -> str:
     return statuses
 
 
-async def until(view: AsyncIterable[T], condition: Callable[[T], object]) -> T:
+async def until[T](view: AsyncIterable[T], condition: Callable[[T], object]) -> T:
     async with asyncio.timeout(WAIT_SECONDS_MAX):
         async for snapshot in view:
             if condition(snapshot):

@@ -71,7 +71,7 @@ class Relay:
         return 201
 
     @contextlib.contextmanager
-    def running(self) -> Iterator["Relay"]:
+    def running(self) -> Iterator[Relay]:
         pass_on = self._pass_on
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -118,7 +118,7 @@ class Tab(Window):
         self.command("browsingContext.close", context=self._context)
         self._context = opened
 
-    def browser(self) -> "Tab":
+    def browser(self) -> Tab:
         """Returns the browser's own window, whose scripts may do all that the browser does."""
         window = copy.copy(self)
         window._context = self._find("browser.xhtml", "chrome")

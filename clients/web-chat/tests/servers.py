@@ -83,7 +83,7 @@ class Site:
             self._files.enter_context(serve(GENERATED, self._page_port))
 
     @contextlib.contextmanager
-    def running(self) -> Iterator["Site"]:
+    def running(self) -> Iterator[Site]:
         with self.cluster, self._files:
             self._serve_files()
             yield self
@@ -133,7 +133,7 @@ class User:
         request = {"client_message_id": uuid.uuid4().hex, "content": {"text": text, **content}}
         return self.call("SendMessage", conversation_id=conversation, **request)["seq"]
 
-    def create_group(self, name: str, *members: "User") -> str:
+    def create_group(self, name: str, *members: User) -> str:
         request = {"request_id": uuid.uuid4().hex, "name": name, "member_ids": [one.id for one in members]}
         return self.call("CreateConversation", **request)["conversation"]["conversation_id"]
 

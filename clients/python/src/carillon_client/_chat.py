@@ -13,7 +13,7 @@ import os
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Self, TypeVar, cast
+from typing import Any, Self, cast
 
 from . import carillon_ffi as ffi
 from ._errors import ChatError, checked
@@ -27,10 +27,9 @@ TOKEN_SECONDS_MAX = 30
 FLUSH_SECONDS = 10
 
 TokenCallback = Callable[[], Awaitable[str]]
-V = TypeVar("V", bound=View[Any])
 
 
-async def _serve_tokens(requests: ffi.TokenRequests, chat: "weakref.ref[Chat]") -> None:
+async def _serve_tokens(requests: ffi.TokenRequests, chat: weakref.ref[Chat]) -> None:
     # The garbage collector never frees a waiting task. So this one holds only a weak reference to
     # the chat, and none to the callback, whose owner may hold the chat.
     def fetch() -> Awaitable[str]:
@@ -328,7 +327,7 @@ class Chat:
         finally:
             await self.close()
 
-    def _own(self, view: V) -> V:
+    def _own[V: View[Any]](self, view: V) -> V:
         """Lets a view keep this chat alive."""
         view._chat = self
         return view

@@ -2,11 +2,8 @@
 
 from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 from . import carillon_ffi as ffi
-
-T = TypeVar("T")
 
 
 class ChatError(Exception):
@@ -43,7 +40,7 @@ def converted_errors() -> Iterator[None]:
         raise ChatError(info.message, info.reason, info.is_transient, info.request_id) from None
 
 
-async def checked(call: Awaitable[T]) -> T:
+async def checked[T](call: Awaitable[T]) -> T:
     """Awaits a call of the library, and raises its error as a `ChatError`."""
     with converted_errors():
         return await call

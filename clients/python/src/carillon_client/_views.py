@@ -8,15 +8,13 @@ on.
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from typing import Any, Generic, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 from . import carillon_ffi as ffi
 from ._errors import checked
 
-T = TypeVar("T")
 
-
-def fold(values: Iterable[T], diffs: Iterable[Any]) -> tuple[T, ...]:
+def fold[T](values: Iterable[T], diffs: Iterable[Any]) -> tuple[T, ...]:
     """Returns the values after a batch of `RowDiff`, `ItemDiff` or `FeedDiff`."""
     folded = list(values)
     for diff in diffs:
@@ -31,7 +29,7 @@ def fold(values: Iterable[T], diffs: Iterable[Any]) -> tuple[T, ...]:
     return tuple(folded)
 
 
-async def follow(
+async def follow[T](
     current: Callable[[], T], changed: Callable[[], Awaitable[bool]]
 ) -> AsyncIterator[T]:
     """Yields the current value, and then each new one. A slow reader gets only the latest one."""
@@ -42,7 +40,7 @@ async def follow(
             yield (last := value)
 
 
-class View(ABC, Generic[T]):
+class View[T](ABC):
     """A live view. `async for` yields its present snapshot, and then each new one until it closes.
 
     `with` closes it at the end of the block.
