@@ -110,14 +110,13 @@ public final class Streaming {
   // first chunk.
   private static void read(Stream<Chunk> chunks, BlockingQueue<Chunk> queue) {
     try (chunks) {
-      chunks.forEachOrdered(
-          chunk -> {
-            try {
-              queue.put(chunk);
-            } catch (InterruptedException stop) {
-              throw new CancellationException();
-            }
-          });
+      chunks.forEachOrdered(chunk -> {
+        try {
+          queue.put(chunk);
+        } catch (InterruptedException stop) {
+          throw new CancellationException();
+        }
+      });
     }
   }
 
