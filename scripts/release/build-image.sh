@@ -60,10 +60,15 @@ root=$work/root
 umask 022
 # Files of the system. dpkg may know a file of /usr/lib under /lib.
 borrowed=(/usr/share/ca-certificates/mozilla)
+# This machine may prefer the libraries of another compiler, which the image's loader would not find.
+system_libraries=/lib/$(uname -m)-linux-gnu
 for program in "${programs[@]}"; do
     install -D --mode 755 "$programs_dir/$program" "$root/usr/local/bin/$program"
     # All shared libraries and the loader. A library beside the programs stays beside them.
-    for library in $(ldd "$programs_dir/$program" | grep -oE '/[^ ]+'); do
+    libraries=$(LD_LIBRARY_PATH=$system_libraries ldd "$programs_dir/$program" 2>&1)
+    ! grep 'not found' <<<"$libraries" >&2 ||
+        fail "$program needs libraries that $system_libraries lacks" "build it with the system's compiler"
+    for library in $(grep -oE '/[^ ]+' <<<"$libraries"); do
         file=$(readlink -f "$library")
         install -D --mode 755 "$file" "$root${library/#"$programs_dir"//usr/local/bin}"
         borrowed+=("$file" "${file#/usr}")
