@@ -24,7 +24,7 @@ run_cargo() {
     local last_clone=$CARGO_TARGET_DIR/last-clone
     # Clones share the output, and cargo would take the older files of this one as already compiled.
     if [[ -z ${CI:-} && -e $last_clone && $(<"$last_clone") != "$PWD" ]]; then
-        rm -rf "$CARGO_TARGET_DIR"/debug/.fingerprint/carillon-*
+        rm -rf "$CARGO_TARGET_DIR"/debug/build/carillon-*/*/fingerprint
     fi
     mkdir -p "$CARGO_TARGET_DIR" && echo "$PWD" >"$last_clone"
     if [ -n "${CI:-}" ]; then

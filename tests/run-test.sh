@@ -13,8 +13,8 @@ prefix=()
 
 simulate() {
     local seed=${CARILLON_TEST_SEED:-1} base=${TMPDIR:-/tmp} cpus probe
-    # LD_PRELOAD cannot name a path with a space.
-    local library=("LD_LIBRARY_PATH=${1%/*}" LD_PRELOAD=libcarillon_simulation.so)
+    # The test is below PROFILE/build, and the library in PROFILE. LD_PRELOAD cannot name a path with a space.
+    local library=("LD_LIBRARY_PATH=${1%/build/*}" LD_PRELOAD=libcarillon_simulation.so)
     if ! probe=$(env "${library[@]}" true 2>&1) || [[ $probe != simulated* ]]; then
         echo "NOTE: ran in real time: the simulation needs Linux 5.3 with glibc, and make build: ${probe//$'\n'/ }" >&2
         return

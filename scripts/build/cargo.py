@@ -41,7 +41,7 @@ def contents():
 
 def is_newest(built, target):
     """Whether cargo has compiled none of our crates since."""
-    marks = (target / "debug" / ".fingerprint").glob("carillon-*/invoked.timestamp")
+    marks = (target / "debug" / "build").glob("carillon-*/*/fingerprint/invoked.timestamp")
     return all(mark.stat().st_mtime_ns <= built.stat().st_mtime_ns for mark in marks)
 
 

@@ -352,10 +352,10 @@ fn node_binary() -> PathBuf {
         return path.into();
     }
     let test = std::env::current_exe().expect("test binary has a path");
-    let built = test.parent().and_then(Path::parent);
-    built
-        .expect("test binary is in target/*/deps")
-        .join("carillon-node")
+    let mut paths = test.ancestors().map(|above| above.join("carillon-node"));
+    paths
+        .find(|path| path.is_file())
+        .expect("make build has built the node in a directory above this test")
 }
 
 /// Writes the files that a Pod mounts from Secrets.

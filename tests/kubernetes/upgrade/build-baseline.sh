@@ -39,10 +39,9 @@ fi
 # Copies the compiled libraries of others, which saves most of the build. Cargo compiles those again that differ in
 # the baseline. It cannot tell two versions of our own crates apart, so these are left out.
 seed() {
-    [ -d "$CARGO_TARGET_DIR/debug/deps" ] || return 0
+    [ -d "$CARGO_TARGET_DIR/debug/build" ] || return 0
     (cd "$CARGO_TARGET_DIR/debug" &&
-        find .fingerprint build deps -mindepth 1 -maxdepth 1 \( -type d -o -name 'lib*' \) \
-            ! -name '*carillon*' ! -name '*workspace?hack*' -print0 |
+        find build -mindepth 1 -maxdepth 1 ! -name '*carillon*' ! -name '*workspace?hack*' -print0 |
         xargs -0 cp --archive --parents --reflink=auto --target-directory "$work/target/debug")
 }
 

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 
 use super::addresses::Addresses;
 use super::network::Network;
@@ -181,24 +181,18 @@ pub fn write_joining_toml(
     std::fs::write(path, text).with_context(|| format!("could not write {}", path.display()))
 }
 
-/// The `carillon-node` binary: `CARILLON_NODE_BIN`, or the one that was built beside this
-/// test (`<target>/debug/deps/<test>` and `<target>/debug/carillon-node`).
+/// The `carillon-node` binary: `CARILLON_NODE_BIN`, or the one in a directory above this test, such
+/// as `<target>/debug`. The depth of the test there depends on the version of cargo.
 pub fn node_binary() -> Result<PathBuf> {
     if let Some(path) = std::env::var_os("CARILLON_NODE_BIN") {
         return Ok(PathBuf::from(path));
     }
     let test = std::env::current_exe()?;
-    let beside = test
-        .parent()
-        .and_then(Path::parent)
-        .context("the test executable has no directory")?
-        .join("carillon-node");
-    if !beside.is_file() {
-        bail!(
-            "no carillon-node at {}: build it first (make build) or \
-             set CARILLON_NODE_BIN",
-            beside.display()
-        );
-    }
-    Ok(beside)
+    let mut paths = test.ancestors().map(|above| above.join("carillon-node"));
+    paths.find(|path| path.is_file()).with_context(|| {
+        format!(
+            "no carillon-node above {}: build it first (make build) or set CARILLON_NODE_BIN",
+            test.display()
+        )
+    })
 }
