@@ -87,7 +87,7 @@ pub fn create_ca(cluster: &str, now_s: i64) -> Result<IssuedCertificate, TlsErro
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params.not_before = to_time(now_s - BACKDATED_S);
     params.not_after = to_time(now_s + CA_LIFETIME_S);
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = params.self_signed(&key)?;
     Ok(IssuedCertificate {
         certificate: certificate.pem(),
@@ -128,7 +128,7 @@ pub fn issue(
     params.not_after = to_time((now_s + LEAF_S).min(ca_expires_s));
     let issuer_key = KeyPair::from_pem(&ca.key)?;
     let issuer = Issuer::from_ca_cert_pem(&ca.certificate, issuer_key)?;
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = params.signed_by(&key, &issuer)?;
     Ok(IssuedCertificate {
         certificate: certificate.pem(),

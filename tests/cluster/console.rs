@@ -107,7 +107,7 @@ async fn answer(request: RequestBuilder) -> Result<(String, String)> {
 
 /// Serves an identity provider whose codes are `NONCE.CHALLENGE.GROUP`.
 fn provider(issuer: &str) -> Result<axum::Router> {
-    let key = rcgen::KeyPair::generate()?;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let (x, y) = key.public_key_raw()[1..].split_at(32);
     let (x, y) = (URL_SAFE_NO_PAD.encode(x), URL_SAFE_NO_PAD.encode(y));
     let keys = json!({"keys": [{"kty": "EC", "crv": "P-256", "x": x, "y": y}]}).to_string();

@@ -41,7 +41,7 @@ struct Provider {
 
 impl Provider {
     async fn start(keys: Vec<Value>) -> Result<Arc<Self>> {
-        let key = rcgen::KeyPair::generate()?;
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let params = rcgen::CertificateParams::new(vec!["127.0.0.1".to_owned()])?;
         let certificate = params.self_signed(&key)?;
         let der = PrivateKeyDer::Pkcs8(key.serialize_der().into());

@@ -324,7 +324,7 @@ fn tls() -> Arc<Tls> {
     let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
     let uri = "carillon://demo/node/n1".try_into().expect("a URI");
     params.subject_alt_names.push(rcgen::SanType::URI(uri));
-    let key_pair = rcgen::KeyPair::generate().expect("a key");
+    let key_pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let signed = params.self_signed(&key_pair).expect("signed");
     let folder = tempfile::tempdir().expect("a folder");
     let [certificate, key] = ["own.pem", "own.key"].map(|name| folder.path().join(name));

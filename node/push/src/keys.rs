@@ -258,7 +258,7 @@ mod tests {
     use super::*;
 
     fn write_key(path: &Path) {
-        let key = rcgen::KeyPair::generate().expect("a key");
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         std::fs::write(path, key.serialize_pem()).expect("written");
     }
 

@@ -382,7 +382,7 @@ fn expired(ca: &CertificateAuthority) -> anyhow::Result<IssuedCertificate> {
     let mut params = CertificateParams::new(vec![PUBLIC_HOST.to_owned()])?;
     params.not_before = date_time_ymd(2020, 1, 1);
     params.not_after = date_time_ymd(2021, 1, 1);
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     Ok(IssuedCertificate {
         pem: params.signed_by(&key, &issuer)?.pem(),
         key_pem: key.serialize_pem(),

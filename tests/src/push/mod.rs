@@ -146,7 +146,7 @@ impl FakeProviders {
             urls.insert(provider, format!("https://{}", listener.local_addr()?));
             listeners.push((provider, listener));
         }
-        let web_key = rcgen::KeyPair::generate()?;
+        let web_key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let fcm_key = RsaKeyPair::generate(KeySize::Rsa2048)?;
         let der: Pkcs8V1Der<'static> = AsDer::as_der(&fcm_key)?;
         let fcm_key_pem = format!(
@@ -159,7 +159,7 @@ impl FakeProviders {
             devices: BTreeMap::new(),
             accepted: 0,
             violations: Vec::new(),
-            apns_key: rcgen::KeyPair::generate()?,
+            apns_key: rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
             web_public_key: web_key.public_key_raw().to_vec(),
             fcm_public_key: fcm_key.public_key().as_ref().to_vec(),
             fcm_key_id: 1,
@@ -228,7 +228,7 @@ impl FakeProviders {
     /// Makes APNs and FCM reject the keys in the files, until [`Self::write_keys`].
     pub fn revoke_keys(&self) -> Result<()> {
         let mut state = self.state.lock();
-        state.apns_key = rcgen::KeyPair::generate()?;
+        state.apns_key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         state.fcm_key_id += 1;
         Ok(())
     }

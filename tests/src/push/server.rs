@@ -19,7 +19,7 @@ use super::{Answer, Provider, Shared, rules};
 
 /// Returns an acceptor for `127.0.0.1`, and its certificate, which is its own CA.
 pub(super) fn acceptor() -> Result<(TlsAcceptor, String)> {
-    let key = rcgen::KeyPair::generate()?;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let params = rcgen::CertificateParams::new(vec!["127.0.0.1".to_owned()])?;
     let certificate = params.self_signed(&key)?;
     let der = PrivateKeyDer::Pkcs8(key.serialize_der().into());

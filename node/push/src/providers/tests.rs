@@ -19,7 +19,7 @@ impl TrustedKeys for AllKeys {
 /// Providers with Web Push only, for which one address of the loopback range is allowed.
 fn providers(allowed: &str) -> Arc<Providers> {
     let file = tempfile::NamedTempFile::new().expect("a file");
-    let key = rcgen::KeyPair::generate().expect("a key");
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     std::fs::write(file.path(), key.serialize_pem()).expect("written");
     let text = format!(
         "allowed_private_hosts = ['{allowed}']\n[web]\nsubject = 'mailto:a@b.c'\nkey_file = '{}'",
@@ -30,7 +30,7 @@ fn providers(allowed: &str) -> Arc<Providers> {
 }
 
 fn request(transport: Transport) -> v1::SetPushTargetRequest {
-    let key = rcgen::KeyPair::generate().expect("a key");
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     v1::SetPushTargetRequest {
         device_id: "phone".to_owned(),
         app_id: "com.example.chat".to_owned(),
