@@ -17,7 +17,8 @@ class CertificateAuthority:
         self.certificate, self.key = directory / "ca.pem", directory / "ca.key"
         subject = ["-subj", "/CN=carillon-ca", "-days", "30"]
         key = ["-newkey", "ed25519", "-nodes", "-keyout", str(self.key)]
-        openssl("req", "-x509", *key, *subject, "-out", str(self.certificate))
+        usage = ["-addext", "keyUsage=critical,keyCertSign"]
+        openssl("req", "-x509", *key, *subject, *usage, "-out", str(self.certificate))
 
     def issue(self, owner: str, *hosts: str) -> tuple[pathlib.Path, pathlib.Path]:
         """Issues a certificate for an owner's URI, and returns it with its key."""

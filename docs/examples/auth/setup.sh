@@ -10,7 +10,8 @@ cd local
 new_key=(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes)
 
 # The CA, which issues the certificates of nodes and admins.
-openssl req -x509 "${new_key[@]}" -days 30 -subj /CN=carillon-ca -keyout ca.key -out ca.pem
+openssl req -x509 "${new_key[@]}" -days 30 -subj /CN=carillon-ca -keyout ca.key -out ca.pem \
+    -addext keyUsage=critical,keyCertSign
 
 # issue NAME SUBJECT_ALTERNATIVE_NAMES: issues the certificate NAME.pem with the key NAME.key.
 issue() {

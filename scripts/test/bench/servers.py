@@ -131,7 +131,8 @@ def write_credentials(directory, cli):
         output_of("openssl", *arguments.split(), cwd=directory)
 
     key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
-    openssl(f"req -x509 {key} -days 2 -subj /CN=bench-ca -keyout ca.key -out ca.pem")
+    usage = "-addext keyUsage=critical,keyCertSign"
+    openssl(f"req -x509 {key} {usage} -days 2 -subj /CN=bench-ca -keyout ca.key -out ca.pem")
     for role in ("node", "admin"):
         (directory / "extensions").write_text(
             f"subjectAltName=URI:carillon://bench/{role}/bench,IP:127.0.0.1\nextendedKeyUsage=serverAuth,clientAuth\n"

@@ -54,7 +54,8 @@ END
 
 if [ ! -e generation ]; then
     key ca.key
-    quiet openssl req -x509 -new -key ca.key -subj /CN=carillon-test-ca -days $DAYS -out ca.crt
+    quiet openssl req -x509 -new -key ca.key -subj /CN=carillon-test-ca -days $DAYS -out ca.crt \
+        -addext keyUsage=critical,keyCertSign
     quiet openssl genrsa -out service-accounts.key 2048
     quiet openssl rsa -in service-accounts.key -pubout -out service-accounts.pub
     echo $GENERATION >generation
