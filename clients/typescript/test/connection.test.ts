@@ -964,7 +964,7 @@ test("replaced device does not reconnect", async () => {
 
 test("client without a WebSocket is not created", () => {
   vi.stubGlobal("WebSocket", undefined);
-  assert.throws(create, /needs Node\.js 22/);
+  assert.throws(create, /needs Node\.js 26/);
 });
 
 test("direct conversation id has both users in byte order", () => {

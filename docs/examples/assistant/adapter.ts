@@ -15,7 +15,8 @@ const unsupported = () => Promise.reject(new NotImplementedError("add this call 
 async function* toChunks(stream: AsyncIterable<string | StreamChunk>) {
   for await (const chunk of stream) {
     if (typeof chunk === "string") yield chunk;
-    else yield "title" in chunk ? { status: chunk.title } : chunk.text;
+    else if (chunk.type === "markdown_text") yield chunk.text;
+    else if ("title" in chunk) yield { status: chunk.title };
   }
 }
 
