@@ -2,7 +2,7 @@
 KOTLIN_DEBUG=$CARILLON_CACHE/clients/kotlin-debug
 ROBOLECTRIC=$CARILLON_CACHE/clients/robolectric
 # These programs run for seconds, so the JVM's optimizing compiler costs more than it saves.
-JVM_OPTIONS=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC)
+JVM_OPTIONS=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC --enable-native-access=ALL-UNNAMED)
 
 # run_maven DIRECTORY ARGUMENT...: runs Maven with its output in this directory.
 run_maven() {
