@@ -22,14 +22,12 @@ use tokio::signal::unix::{SignalKind, signal};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// The options of jemalloc, a C string. Hundreds of threads may wait for the disk, and by default each
-/// keeps about 300 KiB of freed memory. These options cache only objects up to 1 KiB, and at most
-/// 32 of each size.
+/// The option of jemalloc, a C string. Hundreds of threads may wait for the disk, and by default each
+/// keeps about 300 KiB of freed memory. With this option it caches only objects up to 1 KiB.
 #[cfg(feature = "jemalloc")]
 #[expect(unsafe_code, reason = "jemalloc looks for this symbol")]
 #[unsafe(export_name = "malloc_conf")]
-static ALLOCATOR_OPTIONS: &u8 =
-    &b"tcache_max:1024,tcache_nslots_small_min:8,tcache_nslots_small_max:32\0"[0];
+static ALLOCATOR_OPTIONS: &u8 = &b"tcache_max:1024\0"[0];
 
 /// Exit code after an orderly stop when an operator requested a restart: `EX_TEMPFAIL` of sysexits.
 const EXIT_RESTART: u8 = 75;
