@@ -22,10 +22,12 @@ dh_install programs/{carillon,carillon-node,carillon-bench,carillon-import-expor
 [ ! -e programs/librocksdb.so ] || dh_install programs/librocksdb.so usr/lib/carillon
 dh_installdocs programs/THIRD-PARTY-LICENSES.txt
 dh_installsysusers
-# The service needs a configuration first. An upgrade leaves it running, so that nodes restart one by one.
-dh_installsystemd --name carillon-node --no-enable --no-stop-on-upgrade
+# The service needs a configuration first. An upgrade leaves it running, so that nodes restart one by one,
+# and does not start a node that its admin has stopped.
+dh_installsystemd --name carillon-node --no-enable --no-start --no-stop-on-upgrade
 dh_fixperms
-dh_shlibdeps
+# This machine may prefer the libraries of another compiler, which no package provides.
+dh_shlibdeps "-l/usr/lib/$(uname -m)-linux-gnu"
 dh_installdeb
 dh_gencontrol
 dh_md5sums

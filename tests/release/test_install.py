@@ -209,14 +209,21 @@ class Machines(Installation):
         output = self.shell(laptop, "".join(re.findall(r"(?s)```bash\n(.*?)```", guide)))
         self.assertRegex(output, r"(?s)Hello from three machines.*Hello from two machines")
 
-        # The service survives a crash and a new installation, and its data survives the removal.
+        # The service survives a crash. A new installation neither stops nor starts it, and its data survives the removal.
         ready = "until carillon-node probe ready; do sleep 0.2; done"
         self.shell(machines[1], f"""
             pid() {{ systemctl show --property MainPID --value carillon-node; }}
             test "$(stat --format %U /proc/$(pid))" = carillon
             kill -KILL $(pid)
             {ready}
+            running=$(pid)
             apt-get install --yes --reinstall ./carillon.deb
+            test $(pid) = $running
+            test $(systemctl show --property NeedDaemonReload --value carillon-node) = no
+            systemctl stop carillon-node
+            apt-get install --yes --reinstall ./carillon.deb
+            test $(pid) = 0
+            systemctl start carillon-node
             {ready}
             apt-get remove --yes carillon
             test $(pid) = 0
