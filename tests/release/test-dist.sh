@@ -26,9 +26,10 @@ part_install() {
     make test-install
 }
 
+# The results stay apart from those of `make bench`, which they would replace.
 part_crowd() {
-    scripts/test/bench/run.py --binaries "$programs" --parts crowd --crowd-cases restart \
-        ${DEVICES:+--crowd-devices "$DEVICES"}
+    scripts/test/bench/run.py --binaries "$programs" --out "$CARGO_TARGET_DIR/test-dist-crowd" \
+        --parts crowd --crowd-cases restart ${DEVICES:+--crowd-devices "$DEVICES"}
 }
 
 # With the name of a test, the soak leaves out the models, which start no node.
