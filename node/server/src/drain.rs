@@ -29,6 +29,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tower_service::Service;
 
 use crate::socket::Socket;
+use crate::stdout;
 
 /// Interval between progress checks. The controller does not check more often.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -64,7 +65,7 @@ pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
     let admin = connect(config.data_dir.clone()).await?;
     let cluster = call(&admin, GetClusterRequest {}).await?;
     if cluster.nodes <= 1 {
-        println!("the cluster has a single node: nothing to drain");
+        stdout::print("the cluster has a single node: nothing to drain");
         return Ok(());
     }
 
@@ -80,7 +81,7 @@ pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
             progress.unwrap_or_else(|status| Progress::WithoutPeers(status.message().to_owned()));
         let blockers = match progress {
             Progress::Done => {
-                println!("node {node_id} is drained");
+                stdout::print(format!("node {node_id} is drained"));
                 return Ok(());
             }
             Progress::Running { state, streams } => {
@@ -102,7 +103,7 @@ pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
         };
 
         if blockers != reported {
-            println!("node {node_id}: {blockers}");
+            stdout::print(format!("node {node_id}: {blockers}"));
             reported = blockers;
         }
 

@@ -3,6 +3,7 @@
 //! - [`node`] creates the components, starts and stops them, starts and deletes replicas, and serves
 //!   clients, operators, metrics and probes.
 //! - [`drain`] and [`probe`] are commands for the node that runs on the same machine.
+//!   [`stdout`] prints their output.
 //! - [`permissions`] keeps the data from other accounts. `socket` has the local sockets.
 //! - [`os_limits`] raises and checks the limits of the operating system. `cgroup`, `cpu`, `files` and
 //!   `memory` read them, and what the process uses.
@@ -19,3 +20,4 @@ pub mod os_limits;
 pub mod permissions;
 pub mod probe;
 mod socket;
+pub mod stdout;

@@ -5,6 +5,7 @@
 //! commands are `init`, `probe` and `drain`. A *supervisor* is systemd, or the Kubernetes operator,
 //! which also runs the checks before a rollout.
 
+use std::backtrace::Backtrace;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -14,6 +15,7 @@ use carillon_config::{Config, ConfigError, LogFormat, Logging, Mode};
 use carillon_control::map::ClusterVersion;
 use carillon_node::node::{DamagePolicy, ExitReason, KnownCluster, check_issuers, is_new_data_dir};
 use carillon_node::probe::ProbeKind;
+use carillon_node::stdout;
 use carillon_process::stderr::{self, Stderr};
 use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
@@ -159,14 +161,14 @@ fn main() -> anyhow::Result<ExitCode> {
         Some(Command::Init) => {
             carillon_node::permissions::set_umask();
             carillon_node::node::init(&config)?;
-            println!(
+            stdout::print(format!(
                 "node {} creates the cluster as soon as all initial peers run",
                 config.node_id
-            );
+            ));
             Ok(ExitCode::SUCCESS)
         }
         Some(Command::Probe { kind }) => {
-            println!("{}", carillon_node::probe::ask(&config, kind)?);
+            stdout::print(carillon_node::probe::ask(&config, kind)?);
             Ok(ExitCode::SUCCESS)
         }
         Some(Command::Drain { timeout }) => {
@@ -231,7 +233,8 @@ fn check(arguments: &Arguments, mode: Mode, known: &KnownCluster) -> anyhow::Res
         stderr::print(format!("warning: {problem}"));
     }
     stderr::flush();
-    println!("{} is valid{condition}", arguments.config.display());
+    let path = arguments.config.display();
+    stdout::print(format!("{path} is valid{condition}"));
     Ok(())
 }
 
@@ -297,9 +300,11 @@ fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Res
     std::panic::set_hook(Box::new(|panic| {
         // The panic is inside `contain`, which catches it and leaves nothing half done.
         if carillon_store::is_contained() {
-            return tracing::error!(%panic, "panic, which fails only its own work; please report this");
+            // Only with RUST_BACKTRACE=1: a client may be able to repeat the panic, and a trace is slow.
+            let backtrace = Backtrace::capture();
+            return tracing::error!(%panic, %backtrace, "panic, which fails only its own work; please report this");
         }
-        let trace = std::backtrace::Backtrace::force_capture();
+        let trace = Backtrace::force_capture();
         carillon_process::exit::die(&format!("panic: {panic}\n{trace}"));
     }));
     if carillon_log::failpoint::init()? {

@@ -116,6 +116,27 @@ fn node_serves_and_counts_lines_when_standard_error_is_full_or_closed() {
 }
 
 #[test]
+fn commands_succeed_when_standard_output_is_closed() {
+    let machine = Machine::new();
+    let succeeds = |word: &str| {
+        // The reading end is dropped at once.
+        let (_, writer) = std::io::pipe().unwrap();
+        let mut command = Command::new(PROGRAM);
+        command.args(["--dev", "--config", "node.toml"]);
+        command.args(word.split(' ')).stdout(writer);
+        let output = command.current_dir(&machine.directory).output().unwrap();
+        assert!(output.status.success(), "{word}: {output:?}");
+    };
+    succeeds("--check");
+    succeeds("init");
+
+    let _node = machine.start("true");
+    machine.wait_ready();
+    succeeds("probe ready");
+    succeeds("drain");
+}
+
+#[test]
 fn check_rejects_too_few_peers_only_for_a_new_cluster() {
     let machine = Machine::new();
     let check = || {
