@@ -62,14 +62,20 @@ umask 022
 borrowed=(/usr/share/ca-certificates/mozilla)
 # This machine may prefer the libraries of another compiler, which the image's loader would not find.
 system_libraries=/lib/$(uname -m)-linux-gnu
+# That compiler may also have put its libstdc++ beside the system's. Only the package's has a known licence and version.
+mkdir "$work/packaged"
+if file=$(dpkg-query --listfiles libstdc++6 2>/dev/null | grep -E '/libstdc\+\+\.so\.6\.[0-9.]+$'); then
+    ln -s "$file" "$work/packaged/libstdc++.so.6"
+fi
 for program in "${programs[@]}"; do
     install -D --mode 755 "$programs_dir/$program" "$root/usr/local/bin/$program"
     # All shared libraries and the loader. A library beside the programs stays beside them.
-    libraries=$(LD_LIBRARY_PATH=$system_libraries ldd "$programs_dir/$program" 2>&1)
+    libraries=$(LD_LIBRARY_PATH=$work/packaged:$system_libraries ldd "$programs_dir/$program" 2>&1)
     ! grep 'not found' <<<"$libraries" >&2 ||
         fail "$program needs libraries that $system_libraries lacks" "build it with the system's compiler"
     for library in $(grep -oE '/[^ ]+' <<<"$libraries"); do
         file=$(readlink -f "$library")
+        library=${library/#"$work/packaged"/$system_libraries}
         install -D --mode 755 "$file" "$root${library/#"$programs_dir"//usr/local/bin}"
         borrowed+=("$file" "${file#/usr}")
     done

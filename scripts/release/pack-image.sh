@@ -3,7 +3,7 @@
 # docker load also accepts. The result is reproducible. Prints the digest of the image's manifest.
 #   scripts/release/pack-image.sh --name NAME:TAG --root DIR --out FILE.tar
 #       [--entrypoint PROGRAM] [--command PROGRAM] [--user UID]
-#       [--writable DIR]...     created in the image, owned by the user
+#       [--writable DIR]...     created in the image, owned by the user and by group 0
 #       [--label NAME=VALUE]... [--port PORT]... [--env NAME=VALUE]...
 set -euo pipefail
 
@@ -53,7 +53,8 @@ archive() { tar "${plain[@]}" --owner=0 --group=0 "$@"; }
 archive -C "$root" -cf "$work/layer.tar" .
 for directory in ${writable[@]+"${writable[@]}"}; do
     mkdir -p "$work/writable$directory"
-    tar "${plain[@]}" --owner="$user" --group="$user" --mode=0750 --no-recursion \
+    # OpenShift and `docker run --user UID` choose another user, whose group is 0.
+    tar "${plain[@]}" --owner="$user" --group=0 --mode=0770 --no-recursion \
         -C "$work/writable" -rf "$work/layer.tar" ".$directory"
 done
 diff_id=$(sha256sum "$work/layer.tar" | cut -d ' ' -f 1)

@@ -140,6 +140,11 @@ class Images(Installation):
                 names = archive.getnames()
             for file in ("carillon/LICENSE", "carillon/THIRD-PARTY-LICENSES.txt", "libc6/copyright"):
                 self.assertIn(f"usr/share/doc/{file}", names)
+            if image == self.node:
+                self.assertIn("usr/share/doc/libstdc++6/copyright", names)
+
+    def test_demo_runs_as_any_user(self):
+        self.wait_for_demo(self.start("--user=10001:0", self.node, "dev", "--nodes=1"))
 
     def test_demo_answers_at_published_ports_and_keeps_its_messages_after_a_stop(self):
         web, console = free_port(), free_port()
