@@ -97,7 +97,10 @@ pub fn become_program(program: &str) -> anyhow::Error {
     if error.kind() == ErrorKind::NotFound {
         return advised(
             format!("cannot find the program {program}, which this command needs"),
-            format!("build it with `make build`, or copy {program} to the directory of carillon"),
+            format!(
+                "copy {program} from the release's archive to the directory of carillon; \
+                 in a clone, run `make build`"
+            ),
         );
     }
     anyhow::Error::new(error).context(format!("cannot run {program}"))
