@@ -52,8 +52,12 @@ if [ -n "$debug" ]; then
         >"$out/DEVELOPMENT-$architecture.txt"
 fi
 
-step 2 "licences and SBOMs"
-cp LICENSE README.md "$files/"
+step 2 "documents, licences and SBOMs"
+cp LICENSE CHANGELOG.md "$files/"
+cp packaging/archive.txt "$files/README.txt"
+cp packaging/debian/carillon.carillon-node.service "$files/carillon-node.service"
+# Help texts, errors and alerts name these pages.
+git ls-files -z docs | xargs -0 cp --parents --target-directory "$files"
 scripts/release/licences.py programs >"$files/THIRD-PARTY-LICENSES.txt"
 # cargo-cyclonedx writes a file beside each manifest, so run it on a copy.
 mkdir "$work/source"

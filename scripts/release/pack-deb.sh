@@ -20,7 +20,7 @@ printf 'carillon (%s-1) stable; urgency=medium\n\n  * See CHANGELOG.md in the so
 export DEB_RULES_REQUIRES_ROOT=no DH_QUIET=1
 dh_install programs/{carillon,carillon-node,carillon-bench,carillon-import-export,kubectl-carillon} usr/bin
 [ ! -e programs/librocksdb.so ] || dh_install programs/librocksdb.so usr/lib/carillon
-dh_installdocs programs/THIRD-PARTY-LICENSES.txt
+dh_installdocs programs/{THIRD-PARTY-LICENSES.txt,CHANGELOG.md,docs}
 dh_installsysusers
 # The service needs a configuration first. An upgrade leaves it running, so that nodes restart one by one,
 # and does not start a node that its admin has stopped.

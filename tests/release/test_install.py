@@ -218,6 +218,7 @@ class Machines(Installation):
         ready = "until carillon-node probe ready; do sleep 0.2; done"
         self.shell(machines[1], f"""
             pid() {{ systemctl show --property MainPID --value carillon-node; }}
+            test -e /usr/share/doc/carillon/docs/operate/runbooks/CarillonNodeDown.md
             test "$(stat --format %U /proc/$(pid))" = carillon
             kill -KILL $(pid)
             {ready}
