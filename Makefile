@@ -130,7 +130,7 @@ fuzz:
 	@scripts/build/dev.sh fuzz
 	@$(ENVIRONMENT) scripts/test/fuzz.py --minutes $(MINUTES) $(TARGETS)
 
-bench bench-operations: export CARILLON_PROFILE ?= bench
+# Measures the programs of a release, and shares their build with make dist.
 bench: OPTIONS ?= --publish
 bench:
 	@scripts/build/install-tools.sh bench
@@ -140,6 +140,7 @@ bench:
 		--package carillon-store --example fill
 	@$(ENVIRONMENT) scripts/test/bench/run.py $(OPTIONS)
 
+bench-operations: export CARILLON_PROFILE ?= bench
 bench-operations:
 	@scripts/build/release.sh --package carillon-node --package carillon-cli --package carillon-bench \
 		--package carillon-tests --example bucket --package carillon-search-index --example measure

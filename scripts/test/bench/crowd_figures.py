@@ -1,7 +1,7 @@
 """The tables and the plot of the part `crowd`."""
 
 import plots
-from figures import MILLION, number, table
+from figures import number, table
 from parts import CARILLON
 from plots import DASHED, DOTTED, GREY, INDIGO, LEFT, ORANGE, SOLID, WIDTH
 
@@ -55,33 +55,6 @@ def largest(results):
     reports = [run["report"] for run in own_runs(results) if "restart" in run["report"]["cases"]]
     passed = [of for of in reports if all(cell["holds"] for cell in of["cases"]["restart"]["checks"])]
     return passed[-1] if passed else None
-
-
-def crowd(results):
-    runs = own_runs(results)
-    text = (
-        f"Measured once, on {runs[0]['setup']['machine']}. The largest crowd that passed the rolling restart "
-        f"had {number(largest(results)['devices'])} devices."
-    )
-    image = "![The devices of each node and the ack latency during a rolling restart](../images/crowd.svg)"
-    return "\n\n".join([text, image, *(verdicts(run["report"]) for run in runs)])
-
-
-def crowd_million(results):
-    """What a million devices need, in proportion to the largest crowd that has passed the restart."""
-    report = largest(results)
-    factor, idle = MILLION / report["devices"], report["idle"]
-    curve = report["cases"]["restart"]["curve"]
-    memory = next(cell for cell in report["cases"]["restart"]["checks"] if "memory" in cell["title"])
-    measured = [
-        ("nodes", len(curve[0]["connected"])),
-        ("cores while the devices are idle", idle["cores"]),
-        ("cores during a rolling restart", report["cases"]["restart"]["cores"]),
-        ("memory while the devices are idle, GiB", idle["memory_mib"] / 1024),
-        ("highest memory during the restart, GiB", idle["memory_mib"] / 1024 * memory["value"]),
-    ]
-    rows = [[title, number(value), number(value * factor)] for title, value in measured]
-    return table(["all nodes together", f"{number(report['devices'])} devices, measured", "a million, computed"], rows)
 
 
 def plot(report):

@@ -1,4 +1,4 @@
-"""The tables: measured figures, goals, the counts of the simulation, and what follows from them."""
+"""The tables of the report: measured figures, goals, and the counts of the simulation."""
 
 import functools
 import operator
@@ -9,8 +9,6 @@ from parts import BASELINE, CARILLON, NATS, STEADY_RATE, arrival, inbox
 SYSTEM_NAMES = {CARILLON: "Carillon", NATS: "NATS", BASELINE: "older build"}
 COUNTS = ["entries", "syncs", "frames", "packets"]
 TRANSPORTS = {"websocket": "WebSocket", "websocket-tls": "WebSocket, TLS", "grpc": "gRPC", "grpc-tls": "gRPC, TLS"}
-# The large cluster. Each of its nodes gets as many sends as one of three nodes at THREE_NODES_RATE.
-MILLION, MILLION_NODES, THREE_NODES_RATE = 1_000_000, 30, 2000
 
 
 def number(value):
@@ -208,52 +206,6 @@ def counts(results):
         for nodes in parts.SIMULATED_NODES
     ]
     return table(["nodes", "sends/s", "log entries", "syncs", "frames", "packets"], rows)
-
-
-def devices(results):
-    rows = [
-        [
-            title,
-            number(device_kib(results, series)),
-            number(results.value(series, CARILLON, "connect", "cpu_us_per_device")),
-            cell([results.at(series, CARILLON, rate, "server_cores") for rate in (0, STEADY_RATE)]),
-        ]
-        for series, title in TRANSPORTS.items()
-    ]
-    return table(["device", "memory, KiB", "CPU time to connect, µs", "cores at 0 / 1,000 sends/s"], rows)
-
-
-def cores(results):
-    rows = [
-        [f"{rate:,}", *(number(results.at(series, CARILLON, rate, "server_cores")) for series in ("latency", "app"))]
-        for rate in parts.APP_RATES
-    ]
-    return table(["sends/s", "cores, messages only", "cores with cursors, typing and read marks"], rows)
-
-
-def million(results):
-    """What the sends of a million online users need."""
-    sends_per_s = THREE_NODES_RATE * MILLION_NODES // 3
-    app_us = send_us(results, "app", CARILLON, THREE_NODES_RATE)
-    tls = ratio(*(send_us(results, series, CARILLON, STEADY_RATE) for series in ("websocket-tls", "websocket")))
-    growths = [ratio(count(results, MILLION_NODES, 1, name), count(results, 3, 1, name)) for name in COUNTS]
-    growth = computed(lambda *factors: max(1, *factors), *growths)
-    low = computed(lambda us, factor: sends_per_s * us / 1e6 * max(1, factor), app_us, tls)
-    high = computed(operator.mul, low, growth)
-    per_node = [
-        computed(lambda each: each * sends_per_s / MILLION_NODES, count(results, MILLION_NODES, 1, name))
-        for name in COUNTS
-    ]
-    rows = [
-        ("R", "sends/s", [sends_per_s], f"assumed: one for {MILLION // sends_per_s} users"),
-        ("C", f"CPU time of a send, 3 nodes at {THREE_NODES_RATE:,} sends/s, µs", [app_us], "measured"),
-        ("T", "its factor with TLS", [tls], "measured"),
-        ("G", f"largest growth of a count from 3 to {MILLION_NODES} nodes", [growth], "counted in the simulation"),
-        ("", "cores for sends, low / high", [low, high], "computed: R × C × T, and that × G"),
-        ("", "log entries / syncs / frames / packets of a node per second", per_node, "computed from the counts"),
-    ]
-    head = ["", f"a million users on {MILLION_NODES} nodes", "value", "source"]
-    return table(head, [[symbol, title, cell(values) or "n/a", source] for symbol, title, values, source in rows])
 
 
 def progress(report):

@@ -11,7 +11,7 @@ BACKUP_STRIPES = 32
 
 
 def column(results, size):
-    """The titles of the rows, and the values of one size. Sizing needs the first rows, and not the others."""
+    """The titles of the rows, and the values of one size."""
 
     def of(step, *path):
         return results.value(f"large-{size}-{step}", CARILLON, *path)
@@ -31,7 +31,6 @@ def column(results, size):
         "store / memory limit, MiB": [ratio(store_bytes, MIB), of("sends", "memory_mib")],
         "bytes of the store ÷ users / ÷ messages": [ratio(store_bytes, count) for count in counts],
         "capacity: sends/s / CPU µs of a send": [of("sends", "capacity", name) for name in ("per_s", "call_us")],
-    }, {
         "one of these sends: cache misses": [of("sends", "capacity", "call_misses")],
         f"{SEND_RATE} sends/s: ack p50 / p99 ms / failed sends": latency("sends"),
         "one of these sends: CPU µs / KiB from the disk / cache misses": [*cost("sends"), of("sends", "call_misses")],
@@ -51,13 +50,9 @@ def by_size(columns):
     return table(["one node", "a tenth", "the whole"], [row for row in rows if any(row[1:])])
 
 
-def large_sizing(results):
-    return by_size([column(results, size)[0] for size in SIZES])
-
-
 def large_store(results):
     machines = " and ".join(sorted({run["setup"]["machine"] for run in results.runs}))
-    columns = [sizing | others for sizing, others in (column(results, size) for size in SIZES)]
+    columns = [column(results, size) for size in SIZES]
     long_loads = (steady(report, results.reports("large-whole-empty")) for report in results.reports("large-whole-steady"))
     days = map(day, results.reports("large-whole-day"))
     return "\n\n".join([f"Measured once, on {machines}.", by_size(columns), *long_loads, *days])

@@ -4,6 +4,10 @@
 `make bench` builds the programs, and runs all parts. docs/internals/performance.md describes the method.
 The results of each run are saved at once. A selected part replaces its earlier results, unless --resume is given.
 Variables that begin with CARILLON_NODE__ change the settings of the nodes.
+
+The part large-store limits the memory of its node, which needs systemd-run with cgroups v2, or root with cgroups v1.
+Its store stays in the directory large-store beside the results, and the next fill continues it. Delete it after a
+change of the stored formats, or after some days: each copy first runs the timers that have become due.
 """
 
 import argparse
@@ -11,7 +15,6 @@ import fcntl
 import hashlib
 import os
 import platform
-import re
 import resource
 import shutil
 import signal
@@ -25,31 +28,16 @@ import crowd_figures
 import figures
 import large_figures
 import large_store
+import pages
 import plots
 import servers
-from parts import BASELINE, CARILLON, NATS, PARTS, ROOT, Run
+from parts import BASELINE, CARILLON, NATS, PARTS, Run
 from results import Results
 
 CACHE = Path(os.environ.get("CARILLON_CACHE", Path.home() / ".cache/carillon"))
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", CACHE / "target"))
-# A page has each of its tables between `<!-- bench:NAME -->` and `<!-- /bench -->`.
-PAGES = {
-    "docs/internals/performance.md": [figures.measured, figures.setup],
-    "docs/operate/sizing.md": [figures.cores, figures.devices, figures.counts, figures.million],
-}
-# The large store takes long, so its tables can be published alone.
-LARGE = "large-store"
-LARGE_PAGES = {
-    "docs/internals/performance.md": [large_figures.large_store],
-    "docs/operate/sizing.md": [large_figures.large_sizing],
-}
-CROWD = "crowd"
-CROWD_PAGES = {
-    "docs/internals/performance.md": [crowd_figures.crowd],
-    "docs/operate/sizing.md": [crowd_figures.crowd_million],
-}
+CROWD, LARGE = "crowd", "large-store"
 OTHER_SERIES = [series for part in PARTS.values() for series in part]
-IMAGES = ROOT / "docs/images"
 PLOTS = {"latency.svg": plots.latency, "endurance.svg": plots.endurance}
 
 
@@ -90,7 +78,7 @@ def parse_options():
     add("--out", type=path, default=TARGET / "bench", metavar="DIR", help="results, logs and data (%(default)s)")
     add("--resume", action="store_true", help="keep the finished runs of the same programs and options")
     add("--render", action="store_true", help="measure nothing; write the tables and plots again")
-    add("--publish", action="store_true", help="also write the tables and plots into docs/")
+    add("--publish", action="store_true", help="also write the figures into the README and docs/")
     add = parser.add_argument_group(f"the part {CROWD}").add_argument
     add("--crowd-devices", type=positive, default=36_000, metavar="N", help="one for each user (%(default)s)")
     add("--crowd-watches", type=positive, default=crowd.WATCHES, metavar="N", help="of each device (%(default)s)")
@@ -197,7 +185,7 @@ def measure(options, results):
 
 
 def render(options, results):
-    tables = [figures.goals, *(table for page in PAGES.values() for table in page)]
+    tables = [figures.goals, figures.measured, figures.counts, figures.setup]
     report = "".join(f"## {table.__name__}\n\n{table(results)}\n\n" for table in tables)
     (options.out / "report.md").write_text(report)
     for name, plot in PLOTS.items():
@@ -219,51 +207,6 @@ def render_crowds(options, results):
         if "restart" in run["report"]["cases"]:
             path.with_suffix(".svg").write_text(crowd_figures.plot(run["report"]))
         print(f"results: {path}.md")
-
-
-def publish_crowd(results):
-    if not (largest := crowd_figures.largest(results)):
-        sys.exit("error: no crowd has passed the rolling restart\n  do:  measure with fewer --crowd-devices")
-    write_pages(results, CROWD_PAGES, {IMAGES / "crowd.svg": crowd_figures.plot(largest)})
-
-
-def publish_large(options, results):
-    if not any(of["store_bytes"] > of["memory_mib"] << 20 for of in results.reports("large-whole-sends")):
-        sys.exit(
-            "error: cannot publish without sends to a store beyond the memory\n  do:  fill it further, and measure"
-        )
-    for size in large_store.SIZES:
-        reports = [run["report"] for run in results.of(large_store.series([size])).runs]
-        users = {of["users"] for of in reports} - {large_store.EMPTY_USERS}
-        limits = {of["memory_mib"] for of in reports if "memory_mib" in of}
-        if len(users) > 1 or not limits <= {options.large_memory, options.large_ample_memory}:
-            sys.exit(f"error: the steps of the {size} had different stores or limits\n  do:  run them again")
-    write_pages(results, LARGE_PAGES, {})
-
-
-def publish(results):
-    needed = [(series.name, system) for series in OTHER_SERIES for system in series.systems]
-    if missing := [
-        f"{name} of {system}" for name, system in needed if system != BASELINE and not results.reports(name, system)
-    ]:
-        sys.exit(f"error: cannot publish without {', '.join(missing)}\n  do:  run again with --resume")
-    # Readers of the pages do not have the older build.
-    results.runs = [run for run in results.runs if run["system"] != BASELINE]
-    write_pages(results, PAGES, {IMAGES / name: plot(results) for name, plot in PLOTS.items()})
-
-
-def write_pages(results, pages, files):
-    for page, tables in pages.items():
-        text = (ROOT / page).read_text()
-        for table in tables:
-            mark = f"<!-- bench:{table.__name__} -->"
-            if not (old := re.search(f"{mark}.*?<!-- /bench -->", text, re.DOTALL)):
-                sys.exit(f"error: {page} has no place for a table\n  do:  add {mark} and <!-- /bench -->")
-            text = text.replace(old[0], f"{mark}\n\n{table(results)}\n\n<!-- /bench -->")
-        files[ROOT / page] = text
-    for file, text in files.items():
-        file.write_text(text)
-        print(f"wrote {file.relative_to(ROOT)}")
 
 
 def main():
@@ -294,12 +237,13 @@ def main():
         sys.exit(f"error: these runs failed: {', '.join(failed)}\n  do:  see their logs, and run again with --resume")
     if not results.runs:
         sys.exit(f"error: {results.path} has no results\n  do:  run make bench")
-    if options.publish and any(name in PARTS for name in options.parts):
-        publish(others)
-    if options.publish and LARGE in options.parts:
-        publish_large(options, large)
-    if options.publish and CROWD in options.parts:
-        publish_crowd(results)
+    if options.publish:
+        # Readers of the pages do not have the older build.
+        results.runs = [run for run in results.runs if run["system"] != BASELINE]
+        try:
+            pages.publish(results)
+        except servers.BenchError as error:
+            sys.exit(f"error: {error}")
 
 
 if __name__ == "__main__":
