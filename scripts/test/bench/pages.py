@@ -8,6 +8,7 @@ import figures
 import large_store
 import parts
 import plots
+from crowd import SENDS_PER_S
 from figures import number, table
 from parts import CARILLON, NATS, ROOT, STEADY_RATE, arrival
 from servers import BenchError
@@ -63,7 +64,7 @@ def restart(results):
     return (
         f"Three nodes restarted one after another under {number(crowd['devices'])} devices, "
         f"in {number(crowd['cases']['restart']['duration_s'])} s. No send failed, and no user appeared offline. "
-        f"The nodes acknowledged 99 % of the sends within {number(checked(crowd, 'restart', 'ack p99'))} ms."
+        f"At {SENDS_PER_S} sends/s, the ack p99 was {number(checked(crowd, 'restart', 'ack p99'))} ms."
     )
 
 
@@ -81,7 +82,7 @@ def failures(results):
         for check in case["checks"]
         if not check["holds"]
     ]
-    head = ["failure", "failed sends on running nodes", "time until all devices are back, s"]
+    head = ["failure", "failed sends of connected devices", "time until all devices are back, s"]
     return "\n\n".join([table(head, rows), *missed])
 
 
@@ -155,22 +156,22 @@ def clusters(results):
 
 
 def calculation(results):
-    users = CLUSTERS[2][0]
+    users, node_cores, _ = CLUSTERS[2]
     sends_per_s = users // USERS_PER_SEND_PER_S
     send_cores, device_cores = unit_costs(results)
     sends, crowd = large(results, "whole", "sends"), crowd_figures.largest(results)
     with_push = large(results, "whole", "devices")["call_us"] / sends["call_us"]
     return (
         f"1. **Sends.** On [an aged store](../internals/performance.md#sends-on-an-aged-store), a send to "
-        f"{LARGE_STORE_MEMBERS} members took {number(sends['capacity']['call_us'] / 1000)} ms of CPU time. "
+        f"{LARGE_STORE_MEMBERS} members took {number(sends['capacity']['call_us'] / 1000)} ms of CPU time on one replica. "
         f"For {MEMBERS} members and {REPLICAS} replicas, that makes {number(send_cores * 1000)} ms. "
         f"So {number(sends_per_s)} sends/s take {number(sends_per_s * send_cores)} cores.\n"
         f"2. **Devices.** [A restart](../internals/performance.md#a-restart-under-a-crowd) under "
-        f"{number(crowd['devices'])} devices took {number(crowd['cases']['restart']['cores'])} cores. "
-        f"So {number(users)} devices take {number(users * device_cores)} cores.\n"
+        f"{number(crowd['devices'])} devices took {number(crowd['cases']['restart']['cores'])} cores, "
+        f"all that the machine had left. At the same pace, {number(users)} devices take {number(users * device_cores)} cores.\n"
         f"3. **Reserve.** Twice the sum is {number(needed_cores(results, users))} cores. "
-        f"Round the nodes up to a multiple of three, so that three zones have equal shares.\n\n"
-        f"Notifications are not included. When all users had push targets, and some were online, "
+        f"Divide by the {node_cores} cores of a node, and round up to a multiple of {REPLICAS}, for {REPLICAS} zones.\n\n"
+        f"When all users had push targets, and some were online, "
         f"a send took {number(with_push)} times as much CPU time."
     )
 
