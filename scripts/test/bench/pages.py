@@ -99,8 +99,9 @@ def aged_store(results):
     steady = large(results, "whole", "steady")
     thirds = steady["thirds"]
     return table(head, [[title, *(number(read(of)) for of in stores)] for title, read in rows.items()]) + (
-        f"\n\nWith {number(steady['memory_mib'] / 1024)} GiB, the larger store took {number(thirds[0]['rate'])} sends/s "
-        f"for {steady['minutes']} minutes. The ack p99 stayed within {number(max(of['p99_ms'] for of in thirds))} ms, "
+        f"\n\nWith {number(steady['memory_mib'] / 1024)} GiB, the larger store took "
+        f"{number(thirds[0]['rate'])} sends/s for {steady['minutes']} minutes. "
+        f"The ack p99 stayed within {number(max(of['p99_ms'] for of in thirds))} ms, "
         f"and {sum(of['failed'] for of in thirds) or 'no'} sends failed."
     )
 
@@ -163,14 +164,16 @@ def calculation(results):
     with_push = large(results, "whole", "devices")["call_us"] / sends["call_us"]
     return (
         f"1. **Sends.** On [an aged store](../internals/performance.md#sends-on-an-aged-store), a send to "
-        f"{LARGE_STORE_MEMBERS} members took {number(sends['capacity']['call_us'] / 1000)} ms of CPU time on one replica. "
-        f"For {MEMBERS} members and {REPLICAS} replicas, that makes {number(send_cores * 1000)} ms. "
+        f"{LARGE_STORE_MEMBERS} members took {number(sends['capacity']['call_us'] / 1000)} ms of CPU time "
+        f"on one replica. For {MEMBERS} members and {REPLICAS} replicas, that makes {number(send_cores * 1000)} ms. "
         f"So {number(sends_per_s)} sends/s take {number(sends_per_s * send_cores)} cores.\n"
         f"2. **Devices.** [A restart](../internals/performance.md#a-restart-under-a-crowd) under "
         f"{number(crowd['devices'])} devices took {number(crowd['cases']['restart']['cores'])} cores, "
-        f"all that the machine had left. At the same pace, {number(users)} devices take {number(users * device_cores)} cores.\n"
+        "all that the machine had left. "
+        f"At the same pace, {number(users)} devices take {number(users * device_cores)} cores.\n"
         f"3. **Reserve.** Twice the sum is {number(needed_cores(results, users))} cores. "
-        f"Divide by the {node_cores} cores of a node, and round up to a multiple of {REPLICAS}, for {REPLICAS} zones.\n\n"
+        f"Divide by the {node_cores} cores of a node, "
+        f"and round up to a multiple of {REPLICAS}, for {REPLICAS} zones.\n\n"
         f"When all users had push targets, and some were online, "
         f"a send took {number(with_push)} times as much CPU time."
     )
@@ -208,7 +211,8 @@ def check(results):
     crowd = crowd_figures.largest(results)
     if not crowd or crowd["cases"].keys() != crowd_figures.CASE_NAMES.keys():
         raise BenchError(
-            "cannot publish: no crowd has passed the restart and run all cases\n  do:  measure with fewer --crowd-devices"
+            "cannot publish: no crowd has passed the restart and run all cases\n"
+            "  do:  measure with fewer --crowd-devices"
         )
     shown = [run for run in results.runs if (run["series"], run["system"]) in NEEDED] + crowd_figures.own_runs(results)
     if len({run["setup"]["build"] for run in shown if run["system"] == CARILLON}) > 1:
