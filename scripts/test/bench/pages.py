@@ -222,6 +222,9 @@ def check(results):
         raise BenchError("cannot publish: the large store fits into the memory\n  do:  fill it further, and measure")
     if {large(results, "whole", step)["users"] for step in ("devices", "steady")} != {whole["users"]}:
         raise BenchError("cannot publish: the steps of the large store had different stores\n  do:  run them again")
+    compared = [large(results, "tenth", "sends"), large(results, "whole", "devices")]
+    if {of["memory_mib"] for of in compared} != {whole["memory_mib"]}:
+        raise BenchError("cannot publish: the steps of the large store had different limits\n  do:  run them again")
 
 
 def publish(results):
