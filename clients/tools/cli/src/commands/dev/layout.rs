@@ -321,7 +321,9 @@ pub fn restore(from: &Path, at: Option<&str>, dir: &Path) -> anyhow::Result<Rest
             "delete it with --fresh, or set another directory with --data",
         ));
     }
-    let found = fs::canonicalize(from);
+    // `carillon admin backup --store` names the same directory as a URL.
+    let directory = from.to_str().and_then(|url| url.strip_prefix("file://"));
+    let found = fs::canonicalize(directory.map_or(from, Path::new));
     let found = found.with_context(|| format!("cannot find a backup in {}", from.display()))?;
     let name = |path: &Path| Some(path.file_name()?.to_str()?.to_owned());
     // `from` is either one backup, STORE/CLUSTER/NAME, or a whole store. Without a name, the nodes
@@ -663,6 +665,14 @@ mod tests {
         assert!(error.contains(&std::process::id().to_string()), "{error}");
         drop(first);
         lock(&scratch.0).expect("lock was released");
+    }
+
+    #[test]
+    fn backup_is_named_by_a_path_or_by_a_url() {
+        let scratch = Scratch::new("restore");
+        let store = |from: &Path| restore(from, None, &scratch.0).expect("a store").store;
+        let url = store(&scratch.0);
+        assert_eq!(store(Path::new(&url)), url);
     }
 
     #[test]

@@ -363,7 +363,9 @@ async fn supervise(
         if let Some(plan) = plan.filter(|_| ended.restarts) {
             processes.start_again(binary, plan)?;
             if output == Output::Table {
-                output::line(&format!("restarting node {}", ended.node_id))?;
+                let node = ended.node_id;
+                let pid = processes.pid(node).expect("the node has just started");
+                output::line(&format!("restarting node {node} (pid {pid})"))?;
             }
             continue;
         }
