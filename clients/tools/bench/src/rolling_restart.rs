@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use carillon_client::AdminClient;
 use clap::Args;
-use indicatif::ProgressBar;
 use serde::Serialize;
 
 use super::steady::{SteadyArguments, SteadyLoad, SteadyReport, seconds};
 use super::{Targets, say};
+use carillon_cli::arguments::Output;
 use carillon_cli::commands::admin::rolling_restart::{self, NodeRestart};
 use carillon_cli::duration::parse_duration;
 use carillon_cli::output;
@@ -48,13 +48,13 @@ pub async fn run(
     let load = SteadyLoad::start(&arguments.load, targets).await?;
     say(&format!("restarting {} nodes", nodes.len()));
     let began = load.now_ns();
-    let hidden = ProgressBar::hidden();
+    let bar = output::progress_bar(Output::Table, 0, "{msg}");
     let mut restarted = Vec::new();
     for node_id in nodes {
         let began = load.now_ns();
         let restart = NodeRestart {
             admin: &admin,
-            bar: &hidden,
+            bar: &bar,
             node: node_id,
             limit: arguments.timeout,
         };
@@ -62,6 +62,7 @@ pub async fn run(
         let took_s = seconds(load.now_ns() - began);
         restarted.push(RestartedNode { node_id, took_s });
     }
+    bar.finish_and_clear();
     let took_s = seconds(load.now_ns() - began);
     Ok(RollingRestartReport {
         took_s,

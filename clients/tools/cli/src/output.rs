@@ -4,12 +4,17 @@
 //! (`failure::is_closed_pipe`). So nothing here uses `println!`, which would panic.
 
 use std::io::{self, IsTerminal, Write};
+use std::thread;
+use std::time::Duration;
 
 use comfy_table::{ContentArrangement, Table};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
 
 use crate::arguments::Output;
+
+/// Interval between two lines of progress, if stderr is no terminal.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Writes a line to stdout. It escapes nothing, so pass texts of users through
 /// `format::printable` first.
@@ -58,14 +63,38 @@ pub fn result(output: Output, text: &str, value: &Value) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Creates a progress bar, which is hidden if the output is JSON.
+/// Creates a progress bar, which is hidden if the output is JSON. Without a terminal, a line on
+/// stderr replaces it every 10 seconds, so that a script's log says what a command waits for.
 pub fn progress_bar(output: Output, length: u64, template: &str) -> ProgressBar {
     let bar = match output {
         Output::Table => ProgressBar::new(length),
         Output::Json => ProgressBar::hidden(),
     };
+    if output == Output::Table && bar.is_hidden() {
+        // The work does not depend on a reader of its progress.
+        report_progress(&bar, PROGRESS_INTERVAL, |text| drop(note(text)));
+    }
     let style = ProgressStyle::with_template(template);
     bar.with_style(style.expect("valid template"))
+}
+
+/// Reports the state of a bar after each interval, until the bar is finished or dropped.
+fn report_progress(bar: &ProgressBar, interval: Duration, report: impl Fn(&str) + Send + 'static) {
+    let bar = bar.downgrade();
+    thread::spawn(move || {
+        loop {
+            thread::sleep(interval);
+            let Some(bar) = bar.upgrade().filter(|bar| !bar.is_finished()) else {
+                return;
+            };
+            let length = bar.length().filter(|length| *length > 0);
+            let share = length.map(|length| format!("{} %", bar.position() * 100 / length));
+            let text = format!("{}  {}", share.unwrap_or_default(), bar.message());
+            if !text.trim().is_empty() {
+                report(text.trim());
+            }
+        }
+    });
 }
 
 /// Creates a table with these columns that fits the terminal.
@@ -153,6 +182,24 @@ impl Paint {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn progress_is_reported_in_lines_until_the_work_ends() {
+        for (length, expected) in [(4, "25 %  blocked"), (0, "blocked")] {
+            let bar = ProgressBar::hidden().with_message("blocked");
+            bar.set_length(length);
+            bar.set_position(1);
+            let (sender, lines) = std::sync::mpsc::channel();
+            report_progress(&bar, Duration::from_millis(1), move |line| {
+                sender.send(line.to_owned()).expect("a reader");
+            });
+            assert_eq!(lines.recv().as_deref(), Ok(expected));
+
+            bar.abandon();
+            // The lines end only if the reporter has stopped.
+            assert!(lines.iter().all(|line| line == expected));
+        }
+    }
 
     #[test]
     fn table_without_rows_is_a_sentence() {

@@ -16,9 +16,8 @@ use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
 use carillon_proto::json::to_value;
 use clap::Args;
-use indicatif::ProgressBar;
 use proto::{DemotionPhase, PromotionMode, StandbyPhase};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::placement::warn;
 use crate::arguments::Output;
@@ -28,8 +27,6 @@ use crate::output;
 
 /// Interval between two queries of the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Interval between two lines of progress without a terminal.
-const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub struct PromoteArguments {
@@ -258,11 +255,7 @@ async fn wait(
     output: Output,
     is_done: impl Fn(&proto::GetClusterResponse) -> bool,
 ) -> proto::GetClusterResponse {
-    let bar = match output {
-        Output::Table => ProgressBar::new_spinner(),
-        Output::Json => ProgressBar::hidden(),
-    };
-    let mut report_at = Instant::now();
+    let bar = output::progress_bar(output, 0, "{spinner} {msg}");
     loop {
         let progress = match admin.get_cluster().await {
             Ok(cluster) if is_done(&cluster) => {
@@ -284,12 +277,6 @@ async fn wait(
             Err(error) => error.to_string(),
         };
 
-        // The spinner hides itself without a terminal, so lines replace it there.
-        if output == Output::Table && bar.is_hidden() && Instant::now() >= report_at {
-            report_at = Instant::now() + REPORT_INTERVAL;
-            // The wait does not depend on a reader of the progress.
-            let _ = output::note(&progress);
-        }
         bar.set_message(progress);
         bar.tick();
         sleep(POLL_INTERVAL).await;

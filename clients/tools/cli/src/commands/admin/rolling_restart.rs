@@ -29,8 +29,6 @@ use crate::output;
 
 /// Interval between two queries.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Interval between two lines of progress on stderr, if it is no terminal.
-const NOTE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub struct RollingRestartArguments {
@@ -218,7 +216,6 @@ impl NodeRestart<'_> {
         missing: impl AsyncFn() -> Result<Vec<String>, carillon_client::ClientError>,
     ) -> anyhow::Result<()> {
         let deadline = Instant::now() + self.limit;
-        let mut next_note = Instant::now() + NOTE_INTERVAL;
         loop {
             let left = match missing().await {
                 Ok(left) if left.is_empty() => return Ok(()),
@@ -226,10 +223,6 @@ impl NodeRestart<'_> {
                 Err(error) => error.to_string(),
             };
             let progress = format!("node {}: {what}; {left}", self.node);
-            if self.bar.is_hidden() && Instant::now() >= next_note {
-                output::note(&progress)?;
-                next_note = Instant::now() + NOTE_INTERVAL;
-            }
             self.bar.set_message(progress);
             if Instant::now() >= deadline {
                 return Err(advised(
