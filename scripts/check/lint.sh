@@ -24,6 +24,11 @@ for number in $numbers; do
         exit 1
     fi
 done
+if git grep -n 'env!("CARGO_MANIFEST_DIR")' -- '*.rs' >&2; then
+    echo "error: clones share their build output, so this path may be that of another clone" >&2
+    echo "  do:  use a relative path, or read the variable at run time" >&2
+    exit 1
+fi
 scripts/check/contract.sh
 scripts/check/base-images.sh
 scripts/release/version.py --check

@@ -35,11 +35,9 @@ const FIRST_SENT_AT_MS: i64 = 1_600_000_000_000;
 const CLAIM: &str = "data-chat-0";
 /// The Secret with the key of APNs.
 const PUSH_SECRET: &str = "chat-push";
-/// The script of docs/kubernetes/reattach.md.
-const REATTACH: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../../docs/examples/kubernetes/volumes/reattach.sh"
-);
+/// The script of docs/kubernetes/reattach.md, from this package's directory, where cargo runs the
+/// tests.
+const REATTACH: &str = "../../docs/examples/kubernetes/volumes/reattach.sh";
 
 async fn run(command: &mut Command) -> anyhow::Result<()> {
     let output = command.output().await;
