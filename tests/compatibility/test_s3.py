@@ -243,6 +243,27 @@ def test_rotated_key_is_used_without_a_restart(s3, secret, caller, channels):
         wait_until(lambda: archived_through_ms(channels[0]) > revoked_ms, MOVE_SECONDS_MAX)
 
 
+def test_rejected_key_is_reported_and_no_call_uses_it(s3, secret, caller, channels):
+    alice, operator = caller("alice"), admin_pb2_grpc.AdminStub(channels[0])
+
+    def is_reported() -> bool:
+        problems = operator.ListProblems(admin.ListProblemsRequest(), timeout=CALL_SECONDS_MAX).problems
+        return any(ARCHIVE in problem.message and "rejects" in problem.message for problem in problems)
+
+    key = s3.create_key()
+    mount(secret, s3, *key)
+    upload = chat.CreateUploadRequest(mime_type="image/png", size_bytes=len(FILE))
+    wait_until(lambda: key[0] in alice.CreateUpload(upload).upload_url)
+    with s3.checking_keys():
+        mount(secret, s3, "misspelt", "key")
+        wait_until(is_reported, MOVE_SECONDS_MAX)
+        assert archived_through_ms(channels[0])
+        assert is_reported()
+
+        mount(secret, s3, *key)
+        wait_until(lambda: not is_reported(), MOVE_SECONDS_MAX)
+
+
 def check_stores(cluster: Cluster, **variables: str) -> str:
     """Returns the error of `--check-stores` with more variables, or "" if it succeeds."""
     config = cluster.nodes[0].directory / "node.toml"

@@ -17,7 +17,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _, RetryConfig};
 use tokio::time::{Instant, timeout_at};
 
-use crate::settings::{CA_FILE, CREDENTIALS_DIR};
+use crate::settings::{CA_FILE, CREDENTIALS_DIR, Sources};
 use crate::{BACKUP_VARIABLES, COLD_VARIABLES, MEDIA_VARIABLES, open_with_retry};
 
 /// Time limit for all requests to one store.
@@ -80,7 +80,7 @@ impl Check {
             retry_timeout: RETRY_TIMEOUT,
             ..RetryConfig::default()
         };
-        let opened = open_with_retry(url, purposes, retry);
+        let opened = open_with_retry(url, Sources::new(purposes), retry);
         let (store, directory) = opened.with_context(|| format!("{field}: cannot open {url}"))?;
         Ok(Self {
             field,

@@ -16,7 +16,8 @@ mod markers;
 mod reloading;
 mod settings;
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
 use anyhow::{bail, ensure};
 use carillon_config::address;
@@ -27,6 +28,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::signer::Url;
 use object_store::{ObjectStore, ObjectStoreScheme, RetryConfig};
+use parking_lot::Mutex;
 
 pub use crate::check::check_stores;
 pub use crate::encryption::{encryption_headers, set_encryption};
@@ -52,12 +54,35 @@ pub const MEDIA_VARIABLES: &str = "CARILLON_MEDIA_";
 /// # Errors
 /// When the directory cannot be used, or an environment variable or a credentials file is invalid.
 pub fn open(store: &str, purposes: &[&str]) -> anyhow::Result<(Arc<dyn ObjectStore>, Path)> {
-    open_with_retry(store, purposes, RetryConfig::default())
+    open_shared(store, Sources::new(purposes))
+}
+
+/// Gives all users of a bucket the same client, if its credentials are in files. A second client
+/// would start with files that the first one has rejected, and would end the report about them.
+fn open_shared(store: &str, sources: Sources) -> anyhow::Result<(Arc<dyn ObjectStore>, Path)> {
+    /// Clients and their prefixes, by URL and purposes.
+    type Clients = BTreeMap<(String, Vec<String>), (Weak<dyn ObjectStore>, Path)>;
+    static IN_USE: Mutex<Clients> = Mutex::new(BTreeMap::new());
+
+    if !sources.has_files() || address::directory(store).is_some() {
+        return open_with_retry(store, sources, RetryConfig::default());
+    }
+    let key = (store.to_owned(), sources.purposes.clone());
+    let mut in_use = IN_USE.lock();
+    in_use.retain(|_, (client, _)| client.strong_count() > 0);
+    if let Some((client, prefix)) = in_use.get(&key)
+        && let Some(client) = client.upgrade()
+    {
+        return Ok((client, prefix.clone()));
+    }
+    let (client, prefix) = open_with_retry(store, sources, RetryConfig::default())?;
+    in_use.insert(key, (Arc::downgrade(&client), prefix.clone()));
+    Ok((client, prefix))
 }
 
 fn open_with_retry(
     store: &str,
-    purposes: &[&str],
+    sources: Sources,
     retry: RetryConfig,
 ) -> anyhow::Result<(Arc<dyn ObjectStore>, Path)> {
     if let Some(directory) = address::directory(store) {
@@ -66,8 +91,7 @@ fn open_with_retry(
     let (scheme, prefix) = ObjectStoreScheme::parse(&Url::parse(store)?)?;
     let url = store.to_owned();
     let build = move |settings: &Settings| bucket(&scheme, &url, settings, retry.clone());
-    let bucket: Reloading<dyn ObjectStore> =
-        Reloading::start(store, Sources::new(purposes), build)?;
+    let bucket: Reloading<dyn ObjectStore> = Reloading::start(store, sources, build)?;
     Ok((Arc::new(bucket), prefix))
 }
 

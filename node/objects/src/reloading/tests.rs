@@ -1,4 +1,4 @@
-//! Tests of credentials directories. They poll by hand, and build no clients.
+//! Tests of credentials directories. They poll by hand, and send no requests.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -149,4 +149,21 @@ fn rejected_keys_are_reported_until_the_store_accepts_them() {
     let adopted = (0..super::POLLS_PER_ATTEMPT).find_map(|_| poll(&mut watcher));
     assert_eq!(adopted.as_deref(), Some("new new"));
     assert!(!is_reported());
+}
+
+#[test]
+fn later_users_of_a_store_get_the_key_that_the_first_one_has_kept() {
+    let directory = tempfile::tempdir().unwrap();
+    let open = |store| crate::open_shared(store, sources(directory.path(), &[]));
+    write(directory.path(), &[(ID, "a"), (SECRET, "1")]);
+    let (first, _) = open("s3://shared/archive").unwrap();
+
+    write(directory.path(), &[(SECRET, "")]);
+    let (second, prefix) = open("s3://shared/archive").unwrap();
+    assert!(std::sync::Arc::ptr_eq(&first, &second));
+    assert_eq!(prefix.as_ref(), "archive");
+    open("s3://shared/other").expect_err("it has no key to keep");
+
+    drop((first, second));
+    open("s3://shared/archive").expect_err("the client has ended with its last user");
 }
