@@ -30,17 +30,18 @@ if [ "${CARILLON_BASELINE_RELEASE%.*}" = "${CARILLON_PRESENT_RELEASE%.*}" ]; the
 fi
 scripts/build/require.sh node
 
-# build_images TAG SOURCE PROGRAMS: each build packs its images with its own script.
-build_images() {
-    local -x CARILLON_IMAGE_BIN_DIR=$3
-    "$2/scripts/release/build-image.sh" node "carillon.test/node:$1" "$work/node-$1.tar"
-    "$2/scripts/release/build-image.sh" operator "carillon.test/operator:$1" "$work/operator-$1.tar"
+# build_image node|operator TAG SOURCE PROGRAMS: each build packs its images with its own script.
+build_image() {
+    # The script of 0.4.0 would take the libraries of another compiler, which the image's loader does not find.
+    LD_LIBRARY_PATH=/lib/$(uname -m)-linux-gnu CARILLON_IMAGE_BIN_DIR=$4 \
+        "$3/scripts/release/build-image.sh" "$1" "carillon.test/$1:$2" "$work/$1-$2.tar"
 }
-build_images baseline "$baseline/source" "$CARILLON_BASELINE_PROGRAMS"
+for image in node operator; do
+    build_image $image baseline "$baseline/source" "$CARILLON_BASELINE_PROGRAMS"
+    build_image $image present . "$CARILLON_PRESENT_PROGRAMS"
+done
 # The same program under a name that no member runs.
-CARILLON_IMAGE_BIN_DIR=$CARILLON_BASELINE_PROGRAMS "$baseline/source/scripts/release/build-image.sh" node \
-    carillon.test/node:baseline-again "$work/node-baseline-again.tar"
-build_images present . "$CARILLON_PRESENT_PROGRAMS"
+build_image node baseline-again "$baseline/source" "$CARILLON_BASELINE_PROGRAMS"
 
 start_bed
 "$bed/load" "$work"/*.tar
