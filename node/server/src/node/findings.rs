@@ -63,7 +63,7 @@ impl Findings {
             Err(error) => Err(error.to_string()),
         };
         read.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot read the findings of the scrub; it starts again");
+            tracing::warn!(%error, "cannot read the findings of the scrub, which is normal after an upgrade from 0.4; it starts again");
             Self::default()
         })
     }
