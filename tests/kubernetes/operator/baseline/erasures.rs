@@ -44,7 +44,13 @@ pub async fn erase_user(chat: &ChatCluster) -> Result<()> {
     eventually(STEP_LIMIT, async || {
         let user_id = LEAVER.to_owned();
         let request = v1::EraseUserRequest { user_id };
-        let response = backend.clone().erase_user(request).await?.into_inner();
+        Ok(backend.clone().erase_user(request).await?)
+    })
+    .await?;
+    eventually(STEP_LIMIT, async || {
+        let user_id = LEAVER.to_owned();
+        let request = v1::GetErasureRequest { user_id };
+        let response = backend.clone().get_erasure(request).await?.into_inner();
         let erasure = response.erasure.context("no erasure")?;
         ensure!(is_hidden(erasure.state()), "{erasure:?}");
         Ok(())
@@ -98,7 +104,15 @@ pub async fn erase_tenant(chat: &ChatCluster) -> Result<()> {
     eventually(STEP_LIMIT, async || {
         let tenant = erased.to_owned();
         let request = v1::EraseTenantRequest { tenant };
-        let response = backend.clone().erase_tenant(request).await?.into_inner();
+        Ok(backend.clone().erase_tenant(request).await?)
+    })
+    .await?;
+    eventually(STEP_LIMIT, async || {
+        let request = v1::GetTenantRequest {
+            tenant: erased.to_owned(),
+            with_counts: false,
+        };
+        let response = backend.clone().get_tenant(request).await?.into_inner();
         let erasure = response.tenant.and_then(|tenant| tenant.erasure);
         let erasure = erasure.context("no erasure")?;
         ensure!(is_hidden(erasure.state()), "{erasure:?}");
