@@ -218,7 +218,7 @@ var zF=Object.create;var ev=Object.defineProperty;var GF=Object.getOwnPropertyDe
 <h2>Diagnosis</h2>
 <ol>
 <li>Run <code>carillon admin status</code>. Its advice says whether the entry can be skipped.</li>
-<li>Search the log of a named node for <code>cannot apply a log entry</code>. The line before it has the place of the panic.</li>
+<li>Search the log of a named node for <code>cannot apply a log entry</code>. The line before it has the place of the panic. For a backtrace, restart that node with <code>RUST_BACKTRACE=1</code>.</li>
 </ol>
 <h2>Mitigation</h2>
 <ul>
