@@ -33,6 +33,8 @@ const FIREFOX_PREFERENCES = {
   "browser.sessionstore.resume_from_crash": false,
   "browser.newtabpage.enabled": false,
   "browser.newtab.preload": false,
+  // After a restart, Firefox would load a hidden copy of the page for a thumbnail, which takes commands.
+  "browser.pagethumbnails.capturing_disabled": true,
   "datareporting.policy.dataSubmissionEnabled": false,
   "termsofuse.bypassNotification": true,
   "toolkit.startup.max_resumed_crashes": -1,
