@@ -45,6 +45,12 @@ step() {
 for part in "${PARTS[@]}"; do
     step "$part" "${SCRIPTS[$part]:-clients/$part/test.sh}"
 done
+if [ "${SUITE:-}" = short ]; then
+    # The node embeds both apps. A change of the SDK or of a runbook makes them out of date.
+    for app in web-chat console; do
+        step "$app bundle" "clients/$app/build.sh" --check
+    done
+fi
 without=("${skipped[@]/#/--skip-runner=}")
 step scenarios clients/conformance/run.sh --quiet --junit-xml "$results/scenarios.xml" "${runners[@]}" \
     "${without[@]}" test_scenarios.py
