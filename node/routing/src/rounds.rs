@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 /// A node that does not answer within this time counts as unreachable.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a round waits for a node whose last request has timed out. The request continues in the
-/// background. If it ends within [`ANSWER_TIMEOUT`], later rounds give the node the full time.
+/// background. If it succeeds within [`ANSWER_TIMEOUT`], later rounds give the node the full time.
 const TIMED_OUT_WAIT: Duration = Duration::from_millis(250);
 /// The minimum time between the starts of two shared rounds, for each node that they ask.
 const PAUSE_PER_NODE: Duration = Duration::from_millis(5);
@@ -46,14 +46,15 @@ impl Rounds {
             // A task of its own lets the request continue after the round has stopped waiting for
             // it.
             let task = tokio::spawn(async move {
-                let answer = timeout(ANSWER_TIMEOUT, request).await;
-                // Only a timeout marks the node. A request that fails in time delays no round.
-                if answer.is_ok() {
+                let answer = timeout(ANSWER_TIMEOUT, request).await.ok().flatten();
+                // A request that fails at once delays no round. A slow failure counts as a timeout:
+                // the connection to a node behind a partition has a shorter limit of its own.
+                if answer.is_some() || began.elapsed() < TIMED_OUT_WAIT {
                     timed_out.lock().remove(&node);
                 } else {
                     timed_out.lock().insert(node);
                 }
-                answer.ok().flatten()
+                answer
             });
             tasks.push((node, task));
         }
@@ -163,5 +164,20 @@ mod tests {
         assert_eq!(ask(1).await, (false, TIMED_OUT_WAIT));
         sleep(ANSWER_TIMEOUT).await;
         assert_eq!(ask(1).await, (true, Duration::from_secs(1)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn node_whose_connections_time_out_delays_one_round() {
+        let (rounds, connect_timeout) = (Rounds::default(), ANSWER_TIMEOUT / 2);
+        for expected in [connect_timeout, TIMED_OUT_WAIT, TIMED_OUT_WAIT] {
+            let began = Instant::now();
+            let request = async move {
+                sleep(connect_timeout).await;
+                None::<()>
+            };
+            rounds.run(vec![(NODE, request)]).await;
+            assert_eq!(began.elapsed(), expected);
+            sleep(ANSWER_TIMEOUT).await;
+        }
     }
 }
