@@ -80,8 +80,10 @@ const BYTES_PER_SYNC: u64 = 1024 * 1024;
 /// Number of the engine's own log files to keep, and the size of one.
 const ENGINE_LOG_FILES_MAX: usize = 4;
 const ENGINE_LOG_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Size limit of the write-ahead log. Only `meta` uses it, so it hardly ever exceeds the limit.
-const META_LOG_BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// Size of the write-ahead log above which RocksDB flushes `meta`, its only user, and deletes the
+/// log's files. It is small because it also limits their number: each new memtable of the state
+/// starts another file, so a file may have just one record.
+const META_LOG_BYTES_MAX: u64 = 4 * 1024;
 /// Period over which the rate limit is spread. RocksDB adjusts the rate every 100 periods: down to
 /// a twentieth of the limit while few writes wait, and up by 5 % each time while many do. With a
 /// much shorter period, a busy CPU makes RocksDB miss periods and mistake that for few writes.

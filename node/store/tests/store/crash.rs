@@ -88,6 +88,8 @@ fn write_until_killed(store: &Store) {
                 let n = u64::from_be_bytes(applied[..].try_into().unwrap());
                 println!("flushed {shard} {n}");
             }
+            // This fills the write-ahead log, so that a crash also meets the flushes of these records.
+            store.meta_put(b"large", &[0; 3 << 10]).unwrap();
             store.meta_put(b"rounds", &round.to_be_bytes()).unwrap();
             println!("meta 0 {round}");
         }

@@ -67,3 +67,32 @@ fn concurrent_flushes_all_complete() {
         thread.join().unwrap();
     }
 }
+
+/// A node records each backup. Each of these records once kept a log file until the next restart.
+#[test]
+fn own_records_between_flushes_leave_few_log_files() {
+    const BACKUPS: u64 = 300;
+    const LOGS_MAX: usize = 100;
+
+    let dir = tempfile::tempdir().unwrap();
+    let options = options(dir.path());
+    let store = Store::open(&options).unwrap();
+    let mut shard = store.shard(ShardId(1), slots(0, 9)).unwrap();
+    let record = |backup| format!("s3://backups/chat/backup-{backup:03}").into_bytes();
+    for backup in 1..=BACKUPS {
+        store.meta_put(b"last-backup", &record(backup)).unwrap();
+        let mut batch = shard.begin();
+        batch.put(&key(0, keys::MESSAGE, 1), b"text");
+        batch.commit(&backup.to_be_bytes(), clock(backup)).unwrap();
+        store.flush().unwrap();
+
+        let files = std::fs::read_dir(&options.path).unwrap().flatten();
+        let logs = files.filter(|file| file.path().extension().is_some_and(|end| end == "log"));
+        let logs = logs.count();
+        assert!(logs <= LOGS_MAX, "{logs} log files after {backup} backups");
+    }
+
+    drop((shard, store));
+    let stored = Store::open(&options).unwrap().meta_get(b"last-backup");
+    assert_eq!(stored.unwrap().unwrap(), record(BACKUPS));
+}
