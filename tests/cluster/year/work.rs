@@ -10,8 +10,10 @@ use super::{NIGHT, Year};
 
 /// The reads of a night on one replica, for each message of the day.
 const NIGHT_READS_PER_SEND: u64 = 100;
-/// The seeks of a night. It has up to three passes of the cold tier, and each seeks in every slot.
-const NIGHT_SEEKS: u64 = 4 * SLOTS as u64;
+/// The seeks of a night. Each of these seeks in every used slot: two cycles of the offloader, the
+/// three passes that list the segments, and a compaction twice. The last share is for finding the
+/// used slots, and for the weekly pass over the footprints.
+const NIGHT_SEEKS: u64 = (2 + 3 + 2 + 1) * SLOTS as u64;
 /// The requests of a night to the object store: for a segment of each shard, and for the collector.
 const NIGHT_REQUESTS: u64 = 30;
 /// The uploads of a night for each message of the day, with later merges of segments.
