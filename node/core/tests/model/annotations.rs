@@ -106,9 +106,8 @@ impl Driver {
         if timeline.entry(seq).content.is_none() {
             return Some(CommandError::MessageDeleted);
         }
-        if timeline.is_muted(actor, self.now) {
-            let until = timeline.muted[actor];
-            return Some(CommandError::Muted { until });
+        if let Some(error) = timeline.mute_error(actor, self.now) {
+            return Some(error);
         }
         if let Err(error) = self.shadow_blocked(of, actor) {
             return Some(error);

@@ -425,12 +425,9 @@ impl Driver {
         timeline: &Conversation,
         user: &UserId,
     ) -> Option<CommandError> {
-        if timeline.is_muted(user, self.now) {
-            let until = timeline.muted[user];
-            return Some(CommandError::Muted { until });
-        }
         let may = timeline.send_permission == GroupPermission::Everyone || timeline.is_admin(user);
-        (!may).then_some(CommandError::InsufficientRole)
+        let muted = timeline.mute_error(user, self.now);
+        muted.or((!may).then_some(CommandError::InsufficientRole))
     }
 
     /// Returns the error that the actor gets for every change of the group, if any.

@@ -21,11 +21,14 @@ impl Driver {
         error: Option<CommandError>,
         is_so: bool,
     ) -> bool {
+        let is_stopped_by_mute = !is_so && !matches!(change, GroupChange::Delete);
         let effects: Effects = self.apply(ChangeGroup {
             conversation: to.clone(),
             actor: actor.clone(),
             change,
         });
+        let muted = self.chat.conversation(to).mute_error(actor, self.now);
+        let error = error.or(muted.filter(|_| is_stopped_by_mute));
         if let Some(error) = self.expected_change_error(actor, to).or(error) {
             assert_eq!(effects.reply, Reply::Rejected(error));
             return false;

@@ -181,6 +181,9 @@ fn any_op_of_busy_group() -> impl Strategy<Value = Op> {
             Op::Hide { user, conversation, seqs: vec![seq], crash: false }
         }),
         2 => other.clone().prop_map(move |actor| Op::Leave { actor, conversation }),
+        1 => other.clone().prop_map(move |member| Op::Role { actor, conversation, member, role: 1 }),
+        2 => (other.clone(), 0u64..50_000)
+            .prop_map(move |(member, for_ms)| Op::Mute { actor, conversation, member, for_ms }),
         4 => other.prop_map(move |member| Op::Add { actor, conversation, members: 1 << member }),
         1 => (2u8..6).prop_map(move |large_group_threshold| {
             Op::Resize { actor, conversation, large_group_threshold }

@@ -14,7 +14,7 @@ use carillon_core::timeline::annotations::Reaction;
 use carillon_core::timeline::delivery::Mentions;
 use carillon_core::users::settings::{NotificationLevel, NotificationSetting};
 use carillon_core::{
-    ClientMessageId, ConversationId, MessageId, RequestId, Seq, TimestampMs, UserId,
+    ClientMessageId, CommandError, ConversationId, MessageId, RequestId, Seq, TimestampMs, UserId,
 };
 
 pub use self::pages::{PageOptions, Shown, Start};
@@ -180,6 +180,12 @@ impl Conversation {
 
     pub fn is_muted(&self, user: &UserId, now: TimestampMs) -> bool {
         self.muted.get(user).is_some_and(|until| now < *until)
+    }
+
+    /// The error for whatever a muted user adds to the group.
+    pub fn mute_error(&self, user: &UserId, now: TimestampMs) -> Option<CommandError> {
+        let until = *self.muted.get(user)?;
+        (now < until).then_some(CommandError::Muted { until })
     }
 
     /// Removes these members with the entry `seq`. If the owner leaves, another member becomes the

@@ -115,6 +115,10 @@ impl Driver {
             );
             return;
         }
+        if let Some(error) = timeline.mute_error(&actor, self.now) {
+            assert_eq!(effects.reply, Reply::Rejected(error));
+            return;
+        }
         let removed = members.iter().find(|user| timeline.removed.contains(*user));
         if let Some(user) = removed.filter(|_| !timeline.is_admin(&actor)) {
             let error = CommandError::UserRemoved { user: user.clone() };
