@@ -1,4 +1,4 @@
-//! Ends the process after a fatal error.
+//! Ends the process, after a stop or a fatal error.
 //!
 //! The process exits at once and without destructors, so that no state from memory reaches the
 //! disk. Any module may call this, so the disks' paths are in a static that the node sets at its
@@ -47,7 +47,6 @@ pub fn die_damaged(damage: &Damage) -> ! {
 
 /// Ends the process because its state in memory may be wrong. After a restart the node recovers
 /// from durable state.
-#[expect(unsafe_code, reason = "exit handlers would run RocksDB's, which write")]
 pub fn die(reason: &dyn std::fmt::Display) -> ! {
     tracing::error!(
         error = %reason,
@@ -55,8 +54,14 @@ pub fn die(reason: &dyn std::fmt::Display) -> ! {
     );
     report_disks();
     stderr::print(format!("carillon-node: {reason}"));
-    stderr::flush();
     // The code 70 is `EX_SOFTWARE` of sysexits.
+    with_code(70)
+}
+
+/// Writes the waiting log lines, and ends the process with all its threads.
+#[expect(unsafe_code, reason = "exit handlers would run RocksDB's, which write")]
+pub fn with_code(code: u8) -> ! {
+    stderr::flush();
     // SAFETY: _exit has no preconditions.
-    unsafe { libc::_exit(70) }
+    unsafe { libc::_exit(code.into()) }
 }

@@ -5,7 +5,7 @@
 //! - [`disk`]: disk space
 //! - [`damage`]: data that a node must not use
 //! - [`stderr`]: the output of log lines
-//! - [`exit`]: ends the process after a fatal error
+//! - [`exit`]: ends the process, after a stop or a fatal error
 
 pub mod damage;
 pub mod disk;

@@ -6,6 +6,7 @@
 //! which also runs the checks before a rollout.
 
 use std::backtrace::Backtrace;
+use std::mem::ManuallyDrop;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -150,13 +151,16 @@ fn main() -> anyhow::Result<ExitCode> {
             };
             // The error is printed here, so that it follows the node's log and the report about its
             // disks.
-            let code = run(config, policy, known).unwrap_or_else(|error| {
-                carillon_process::exit::report_disks();
-                stderr::print(format!("Error: {error:?}"));
-                ExitCode::FAILURE
-            });
-            stderr::flush();
-            Ok(code)
+            let code = match run(config, policy, known) {
+                Ok(ExitReason::Stopped) => 0,
+                Ok(ExitReason::RestartRequested) => EXIT_RESTART,
+                Err(error) => {
+                    carillon_process::exit::report_disks();
+                    stderr::print(format!("Error: {error:?}"));
+                    1
+                }
+            };
+            carillon_process::exit::with_code(code)
         }
         Some(Command::Init) => {
             carillon_node::permissions::set_umask();
@@ -289,8 +293,9 @@ fn load_when_zone_is_known(path: &Path, mode: Mode) -> anyhow::Result<Config> {
     })
 }
 
-/// Runs the node until it receives SIGTERM or SIGINT, or must restart.
-fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Result<ExitCode> {
+/// Runs the node until it receives SIGTERM or SIGINT, or must restart. Its tasks still run
+/// afterwards, so the caller must end the process.
+fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Result<ExitReason> {
     start_logging(&config.logging)?;
     carillon_node::permissions::set_umask();
     carillon_node::os_limits::raise()?;
@@ -320,6 +325,9 @@ fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Res
         .enable_all()
         .build()
         .context("cannot start the async runtime")?;
+    // The runtime ends only with the process. Its shutdown would cancel some tasks before others,
+    // and those would take that for a fatal error.
+    let runtime = ManuallyDrop::new(runtime);
 
     tracing::info!(
         version = carillon_gateway::version(),
@@ -328,7 +336,7 @@ fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Res
         clients = %config.listen.client,
         "starting carillon-node"
     );
-    let reason = runtime.block_on(async {
+    runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let stop = async move {
@@ -338,13 +346,6 @@ fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Res
             }
         };
         carillon_node::node::run(config, policy, known, Box::pin(stop)).await
-    })?;
-
-    // All acknowledged writes are durable, so remaining tasks can be dropped.
-    runtime.shutdown_background();
-    Ok(match reason {
-        ExitReason::Stopped => ExitCode::SUCCESS,
-        ExitReason::RestartRequested => ExitCode::from(EXIT_RESTART),
     })
 }
 
