@@ -2,6 +2,9 @@
 //! several days each, and still finish. After the deadline of an erasure, no file has its texts.
 //!
 //! Each *period* has a split, a merge, a move, and the erasure of all guests.
+//!
+//! A day lasts about 10 s, so an erasure has only minutes for its files and segments. Their number grows
+//! with each period. So later periods have faster disks and longer nights.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,6 +14,7 @@ use anyhow::{Context as _, Result, ensure};
 use carillon_proto::admin::{Pass, PassKind};
 use carillon_proto::v1::ErasureState;
 use carillon_tests::harness::{MergeEnd, RESTART_LIMIT, START_LIMIT};
+use tokio::time::sleep;
 
 use super::stored::State;
 use super::work::Month;
@@ -28,15 +32,18 @@ const MERGE_DAY: u64 = SPLIT_DAY + 2;
 /// By the default of `store.erasure_deadline`.
 const DEADLINE_DAY: u64 = ERASURE_DAY + 28;
 
-/// The delay of each read of a file, and of each answer of the object store.
+/// The delay of each read of a file in the first period, and of each answer of the object store.
 const READ_DELAY: Duration = Duration::from_millis(20);
 pub const STORE_DELAY: Duration = Duration::from_millis(300);
-/// A small part of the state, so that the passes feel the disk.
-pub const BLOCK_CACHE_BYTES: usize = 128 << 10;
+/// Each earlier period makes a night this much longer.
+const NIGHT_PER_PERIOD: Duration = Duration::from_secs(5);
+/// A part of the state, so that the passes feel the disk. It holds a few blocks of each table file:
+/// with less, each seek of a call reads all files again, and the call times out.
+pub const BLOCK_CACHE_BYTES: usize = 320 << 10;
 /// Time limit of a split or a merge.
 const CHANGE_LIMIT: Duration = Duration::from_secs(120);
 
-/// One pass of each of these kinds must outlast several restarts, and finish.
+/// In the first period, one pass of each of these kinds must outlast several restarts, and finish.
 const LONG_PASSES: [PassKind; 6] = [
     PassKind::Scrub,
     PassKind::CompareReplicas,
@@ -77,7 +84,7 @@ impl SeenPasses {
         self.last.insert(id, now);
     }
 
-    fn check(&self) -> Result<()> {
+    fn check_finished(&self) -> Result<()> {
         println!("days of the longest passes: {:?}", self.longest_days);
         for (id @ (kind, _), pass) in &self.last {
             let has_finished = self.longest_days.contains_key(id);
@@ -86,6 +93,10 @@ impl SeenPasses {
                 "{id:?} has not finished: {pass:?}"
             );
         }
+        Ok(())
+    }
+
+    fn check_long(&self) -> Result<()> {
         for long in LONG_PASSES {
             let mut all = self.longest_days.iter();
             let is_long = all.any(|((kind, _), days)| *kind == long && *days >= LONG_PASS_DAYS);
@@ -104,24 +115,32 @@ struct Erased {
 
 impl Year {
     pub(super) async fn run_with_restarts(&mut self) -> Result<()> {
-        self.cluster.delay_reads(READ_DELAY)?;
-        while self.today() < self.scale.days {
+        for earlier_periods in 0..(self.scale.days / PERIOD_DAYS) as u32 {
+            self.cluster
+                .delay_reads(READ_DELAY / (earlier_periods + 1))?;
             let (mut seen, mut erased) = (SeenPasses::default(), Erased::default());
             self.users.marks_guests = true;
             for day in 1..=PERIOD_DAYS {
                 self.pass_day(&mut Month::default()).await?;
+                sleep(NIGHT_PER_PERIOD * earlier_periods).await;
                 self.look_at_passes(&mut seen).await?;
                 match day {
                     MOVE_DAY => self.move_replica().await?,
                     ERASURE_DAY => erased = self.erase_guests().await?,
                     SPLIT_DAY => self.split().await?,
                     MERGE_DAY => self.merge().await?,
-                    DEADLINE_DAY => self.check_erased(&erased).await?,
+                    DEADLINE_DAY => {
+                        let checked = self.check_erased(&erased).await;
+                        checked.with_context(|| format!("the passes are {:#?}", seen.last))?;
+                    }
                     _ => {}
                 }
                 self.restart_a_node().await?;
             }
-            self.note("passes", seen.check());
+            self.note("passes", seen.check_finished());
+            if earlier_periods == 0 {
+                self.note("passes", seen.check_long());
+            }
             self.export(|_| true).await?;
             self.search().await?;
         }

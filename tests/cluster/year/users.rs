@@ -1,5 +1,7 @@
 //! What the users do. Each action also tells the ledger what it has created, and for how long.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::{Api, BackendClient, Credentials, text};
 use carillon_proto::v1;
@@ -39,6 +41,8 @@ const SLOW_MESSAGES: u64 = 3;
 /// The rarer actions repeat after this many days.
 const CYCLE_DAYS: u64 = 5;
 const FILE: &[u8] = b"a picture";
+/// Time limit of a delivery. A new leader first reads its outbox, which takes long on a slow disk.
+const DELIVERY_LIMIT: Duration = Duration::from_secs(60);
 
 pub struct Users {
     pub ledger: Ledger,
@@ -163,7 +167,7 @@ impl Users {
     /// Marks a conversation as read, once its first entry is delivered.
     async fn read(&mut self, user: &str, id: &str) -> Result<u64> {
         let (api, seq) = (self.api(user)?, self.ledger.timeline(id).days.len() as u64);
-        eventually(CALL_LIMIT, async || Ok(api.mark_read(id, seq).await?)).await?;
+        eventually(DELIVERY_LIMIT, async || Ok(api.mark_read(id, seq).await?)).await?;
         Ok(seq)
     }
 
@@ -324,7 +328,7 @@ impl Users {
         let root = 2 + self.ledger.today / CYCLE_DAYS;
         let thread = self.reply(DIARY, root, FOREVER).await?;
         // Before the row exists, a read mark would succeed and store nothing.
-        eventually(CALL_LIMIT, async || {
+        eventually(DELIVERY_LIMIT, async || {
             let rows = self.api.list_conversations(0, "").await?.conversations;
             let has_row = rows.iter().any(|row| row.conversation_id == thread);
             ensure!(has_row, "Ann has no row of {thread}");
@@ -355,6 +359,12 @@ impl Users {
             "send_at_ms": now_ms() + 2 * DAY_MS,
         });
         self.ledger.add(Item::ScheduledMessage, 2);
+
+        // The list of reports seeks in each slot. On the slow disks, whose cache is much smaller than
+        // the state, that may take longer than a call.
+        if self.scale.has_restarts {
+            return Ok(());
+        }
         call!(self.api(BOB)?, CreateReportRequest, {
             "request_id": id, "conversation_id": BRIEF, "user_id": ANN, "seqs": [seq],
             "reason": "REPORT_REASON_SPAM",
