@@ -13,9 +13,9 @@ RANDOM_TESTS='binary(search) | binary(agreement) | binary(chunks)
     | test(/^(cluster::chaos|model|mutations|placement)::|random|accepted_content_can|leaves_prefix/) & !package(carillon-tests)'
 # This many seeds together must reach each fault and each failpoint.
 COVERAGE_SEEDS=400
-# The first core ages a cluster with its first seed, and then with one in this many.
-YEAR_EVERY=100
-# These take turns.
+# The first two cores age a cluster with their first seed, and then with one in this many.
+YEAR_EVERY=200
+# These take turns, and each of the two cores begins with another one.
 year_tests=(
     "${2:-year::storage_and_work_stay_bounded_for_400_days}"
     "${2:-year::passes_finish_with_slow_reads_and_daily_restarts_for_420_days}"
@@ -43,7 +43,7 @@ run_seeds() {
     local seed result name runs=0
     while [[ $SECONDS -lt $((minutes * 60)) && ! -e $logs/stop ]]; do
         seed=$SRANDOM result=passed name=$test
-        (($1 > 1 || runs++ % YEAR_EVERY)) || name=${year_tests[runs / YEAR_EVERY % 2]}
+        (($1 > 2 || runs++ % YEAR_EVERY)) || name=${year_tests[($1 - 1 + runs / YEAR_EVERY) % 2]}
         # In a session of their own, the nodes do not get Ctrl-C.
         CARILLON_TEST_SEED=$seed NEXTEST_TEST_GLOBAL_SLOT=$1 setsid --wait ./run-test.sh simulation "$executable" \
             --exact "$name" --include-ignored --nocapture >"$logs/$seed" 2>&1 || result=failed
