@@ -87,6 +87,9 @@ impl Fields {
         let mut fields = TantivyDocument::new();
         fields.add_text(self.text, &document.text);
         for name in &document.file_names {
+            // Tantivy leaves one position free after each text. A phrase with punctuation skips one,
+            // too, so the empty text keeps it from spanning two texts.
+            fields.add_text(self.text, "");
             fields.add_text(self.text, name);
         }
         let mut tag = |tag: Tag<'_>| fields.add_bytes(self.tag, &tag.bytes());

@@ -1,9 +1,9 @@
 //! Words find their other forms.
 
-use carillon_search_index::{Index, Language, Options, Order, Page, Query, Scope, open};
+use carillon_search_index::{Document, Index, Language, Options, Order, Page, Query, Scope, open};
 use proptest::prelude::*;
 
-use crate::{message, query};
+use crate::{index_of, message, query, search};
 
 pub fn languages(names: &[&str]) -> Vec<Language> {
     let named = |name: &&str| Language::named(name).expect("a language with a stemmer");
@@ -108,6 +108,19 @@ fn punctuation_parts_words_in_scripts_without_spaces() {
         found.sort_by_key(|text| texts.iter().position(|known| known == text));
         let expected = Vec::from_iter(expected.iter().map(|at| texts[*at]));
         assert_eq!(found, expected, "{typed}");
+    }
+}
+
+#[test]
+fn phrase_with_punctuation_does_not_span_a_text_and_its_file_names() {
+    let directory = tempfile::tempdir().expect("free disk space");
+    let document = Document {
+        file_names: vec!["京东".to_owned(), "大学".to_owned()],
+        ..message("team", 1, "河南")
+    };
+    let index = index_of(directory.path(), &[document]);
+    for (typed, total) in [("京东", 1), ("\"河南，京东\"", 0), ("\"京东，大学\"", 0)] {
+        assert_eq!(search(&index, typed).total, total, "{typed}");
     }
 }
 
