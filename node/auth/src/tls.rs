@@ -19,6 +19,7 @@ use arc_swap::ArcSwap;
 use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 use rustls::{ClientConfig, ServerConfig};
+use tokio::net::TcpStream;
 
 pub use files::{CertificateFiles, TlsError, TlsFiles};
 pub use stream::{ClientCertPolicy, Transport};
@@ -181,14 +182,14 @@ impl Tls {
         Err(format!("{owner} has the wrong role for this port"))
     }
 
-    /// Connects to another node at `host:port`. Its certificate must belong to a node of this
-    /// cluster and name that host.
+    /// Encrypts a new connection to another node at `host:port`. Its certificate must belong to a
+    /// node of this cluster and name that host.
     ///
     /// # Errors
-    /// If the node is unreachable or its certificate does not match.
-    pub async fn dial(&self, address: &str) -> std::io::Result<Transport> {
+    /// If the connection fails or the certificate does not match.
+    pub async fn dial(&self, stream: TcpStream, address: &str) -> std::io::Result<Transport> {
         let config = self.current.load().dial.clone();
-        stream::dial(config, self.clock, address, |owner| {
+        stream::dial(config, self.clock, stream, address, |owner| {
             self.admit(ClientCertPolicy::Nodes, owner)
         })
         .await

@@ -345,7 +345,8 @@ async fn connection_stays_open_when_client_reads_after_flush_has_waited() {
     let (tls, port) = (tls(), Port::new(HTTP1).await);
     let listener = port.listener.encrypted(Some(&tls), ClientCertPolicy::Nodes);
     let address = port.address.to_string();
-    let (client, (mut stream, _call)) = tokio::join!(tls.dial(&address), async {
+    let dialed = TcpStream::connect(&address).await.expect("connected");
+    let (client, (mut stream, _call)) = tokio::join!(tls.dial(dialed, &address), async {
         let mut stream = listener.next().await;
         let info = stream.connect_info();
         let call = info.connection().begin_call(Client::User("ann"));

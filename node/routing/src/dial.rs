@@ -1,7 +1,7 @@
 //! Outgoing connections to other nodes: with TLS, or without in development mode. Also has the
 //! settings of all connections between nodes.
 //!
-//! Has no state.
+//! Owner of the state: a [`Dialer`] and its clones share their DNS lookups.
 
 use std::future::Future;
 use std::io;
@@ -16,6 +16,8 @@ use hyper_util::rt::TokioIo;
 use tonic::transport::{Channel, Endpoint, Error};
 use tower_service::Service;
 
+use crate::lookups::Lookups;
+
 /// Interval of keep-alive pings on connections between nodes.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// A connection is closed if a ping gets no answer within this time.
@@ -25,19 +27,21 @@ pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 pub const STREAM_WINDOW_BYTES: u32 = 16 << 20;
 /// The same for all streams of a connection.
 pub const CONNECTION_WINDOW_BYTES: u32 = 32 << 20;
-/// Timeout for connecting, including the TLS handshake.
+/// Timeout for connecting, including the DNS lookup and the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Connects this node to others.
 #[derive(Clone)]
 pub struct Dialer {
     tls: Option<Arc<Tls>>,
+    lookups: Arc<Lookups>,
 }
 
 impl Dialer {
     /// Uses TLS if certificates are given.
     pub fn new(tls: Option<Arc<Tls>>) -> Self {
-        Self { tls }
+        let lookups = Lookups::new();
+        Self { tls, lookups }
     }
 
     /// Connects to a node at `host:port`.
@@ -45,14 +49,8 @@ impl Dialer {
     /// # Errors
     /// When the address is invalid, or no node of this cluster answers there.
     pub async fn connect(&self, address: &str) -> Result<Channel, Error> {
-        let endpoint = endpoint(address)?;
-        match &self.tls {
-            None => endpoint.connect().await,
-            Some(tls) => {
-                let connector = Connector::new(tls, address);
-                endpoint.connect_with_connector(connector).await
-            }
-        }
+        let connector = self.connector(address);
+        endpoint(address)?.connect_with_connector(connector).await
     }
 
     /// Creates a channel to a node that connects on first use.
@@ -60,11 +58,23 @@ impl Dialer {
     /// # Errors
     /// When the address is invalid.
     pub fn connect_lazy(&self, address: &str) -> Result<Channel, Error> {
-        let endpoint = endpoint(address)?;
-        Ok(match &self.tls {
-            None => endpoint.connect_lazy(),
-            Some(tls) => endpoint.connect_with_connector_lazy(Connector::new(tls, address)),
-        })
+        Ok(endpoint(address)?.connect_with_connector_lazy(self.connector(address)))
+    }
+
+    fn connector(&self, address: &str) -> Connector {
+        Connector {
+            dialer: self.clone(),
+            address: address.into(),
+        }
+    }
+
+    async fn open(&self, address: &str) -> io::Result<Transport> {
+        let stream = self.lookups.connect(address).await?;
+        stream.set_nodelay(true)?;
+        match &self.tls {
+            None => Ok(Transport::plain(stream)),
+            Some(tls) => tls.dial(stream, address).await,
+        }
     }
 }
 
@@ -72,7 +82,6 @@ impl Dialer {
 fn endpoint(address: &str) -> Result<Endpoint, Error> {
     // The scheme is `http` with TLS, too, because `Connector` encrypts below tonic.
     Ok(Endpoint::from_shared(format!("http://{address}"))?
-        .tcp_nodelay(true)
         .connect_timeout(CONNECT_TIMEOUT)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -81,20 +90,11 @@ fn endpoint(address: &str) -> Result<Endpoint, Error> {
         .keep_alive_while_idle(true))
 }
 
-/// Creates the TLS connections of a channel.
+/// Creates the connections of a channel.
 #[derive(Clone)]
 struct Connector {
-    tls: Arc<Tls>,
+    dialer: Dialer,
     address: Arc<str>,
-}
-
-impl Connector {
-    fn new(tls: &Arc<Tls>, address: &str) -> Self {
-        Self {
-            tls: tls.clone(),
-            address: address.into(),
-        }
-    }
 }
 
 impl Service<Uri> for Connector {
@@ -108,7 +108,7 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, _: Uri) -> Self::Future {
         // The URI is ignored: a connector belongs to one channel, and has its address.
-        let Self { tls, address } = self.clone();
-        Box::pin(async move { tls.dial(&address).await.map(TokioIo::new) })
+        let Self { dialer, address } = self.clone();
+        Box::pin(async move { dialer.open(&address).await.map(TokioIo::new) })
     }
 }

@@ -20,7 +20,8 @@
 //!   [`convert`]: conversions for the internal protocol.
 //! - [`identity`]: who this node is. [`join`]: joining a cluster. [`dial`]: connections to other
 //!   nodes. [`calls`]: calls to them. [`watermarks`]: detects old copies of a node's data.
-//!   `moved_nodes`: finds nodes at new addresses. [`rounds`]: requests to all nodes.
+//!   `moved_nodes`: finds nodes at new addresses. `lookups`: their names in DNS. [`rounds`]: requests
+//!   to all nodes.
 //!
 //! Services, shards, the gateway and all layers above them use this crate. It uses only the
 //! configuration and the crates below.
@@ -37,6 +38,7 @@ pub mod identity;
 pub mod join;
 pub mod leader_epoch;
 pub mod local;
+mod lookups;
 mod moved_nodes;
 pub mod notifications;
 pub mod operation;

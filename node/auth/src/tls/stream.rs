@@ -150,17 +150,16 @@ fn rejected(why: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, why.to_string())
 }
 
-/// Connects to `host:port` and completes the handshake. `admit` decides on the owner of the
+/// Completes the handshake on a new connection to `host:port`. `admit` decides on the owner of the
 /// server's certificate.
 pub(super) async fn dial(
     config: Arc<ClientConfig>,
     clock: Clock,
+    stream: TcpStream,
     address: &str,
     admit: impl Fn(&Identity) -> Result<(), String>,
 ) -> io::Result<Transport> {
     let name = server_name(address)?;
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
     let stream = TlsConnector::from(config).connect(name, stream).await?;
     let certificates = stream.get_ref().1.peer_certificates();
     let certificate = certificates.and_then(<[_]>::first);

@@ -244,7 +244,8 @@ async fn dialled(ca: &CertificateAuthority, uri: &str, host: &str) -> std::io::R
         let (stream, _) = listener.accept().await?;
         acceptor.accept(stream).await.map(drop)
     });
-    let met = node(ca).dial(&address).await.map(drop);
+    let stream = TcpStream::connect(&address).await.expect("connected");
+    let met = node(ca).dial(stream, &address).await.map(drop);
     let _ = accepting.await.expect("no panic");
     met
 }
