@@ -1,9 +1,10 @@
 //! Opens sockets, with or without TLS.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddrV4;
+use std::net::{SocketAddr, SocketAddrV4};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -15,12 +16,14 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpSocket, TcpStream};
-use tokio::time::timeout;
+use tokio::net::{TcpSocket, TcpStream, lookup_host};
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 /// Time limit for opening a socket.
 const DIAL_LIMIT: Duration = Duration::from_secs(15);
+/// A crowd looks a name up again after this time, because a restarted node may have another address.
+const ANSWER_TTL: Duration = Duration::from_secs(1);
 
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Io for S {}
@@ -41,6 +44,13 @@ pub struct Dialer {
     tls: Option<(TlsConnector, TlsConnector)>,
     authorization: Option<String>,
     is_for_crowd: bool,
+    /// The last DNS answer for each `host:port` of a crowd.
+    answers: Mutex<BTreeMap<String, Answer>>,
+}
+
+struct Answer {
+    found: Vec<SocketAddr>,
+    expires_at: Instant,
 }
 
 impl Dialer {
@@ -65,11 +75,12 @@ impl Dialer {
             }),
             authorization: token.map(|token| format!("Bearer {}", token.trim())),
             is_for_crowd: false,
+            answers: Mutex::default(),
         })
     }
 
     /// Saves ports, because one address has too few for a crowd: connects to loopback from many
-    /// addresses, and closes other connections with a reset.
+    /// addresses, and closes other connections with a reset. The devices also share DNS lookups.
     pub fn for_crowd(self) -> Self {
         Self {
             is_for_crowd: true,
@@ -96,13 +107,7 @@ impl Dialer {
             Ok(target) if self.is_for_crowd && target.ip().is_loopback() => {
                 loopback_socket()?.connect(target.into()).await?
             }
-            _ if self.is_for_crowd => {
-                let socket = TcpStream::connect(address).await?;
-                // A closed socket would keep its port for a minute. Once half of the ports are used,
-                // Linux searches all of them in each `connect`.
-                socket.set_zero_linger()?;
-                socket
-            }
+            _ if self.is_for_crowd => connect_without_linger(self.resolve(address).await?).await?,
             _ => TcpStream::connect(address).await?,
         };
         socket.set_nodelay(true)?;
@@ -118,6 +123,57 @@ impl Dialer {
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
         Ok(Box::new(connector.connect(name, socket).await?))
     }
+
+    /// Returns the IP addresses of `host:port`, from a recent lookup if there is one.
+    ///
+    /// A lookup runs on another thread. A busy `LocalSet` gives the tasks that other threads wake
+    /// only one turn in 31, so with a lookup for each attempt they would wait for many seconds.
+    async fn resolve(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
+        let expires_at = Instant::now() + ANSWER_TTL;
+        if let Some(answer) = self.answers().get_mut(address) {
+            if Instant::now() < answer.expires_at {
+                return Ok(answer.found.clone());
+            }
+            // The other attempts use the old answer while this one asks.
+            answer.expires_at = expires_at;
+        }
+
+        let found = Vec::from_iter(lookup_host(address).await?);
+        let answer = Answer {
+            found: found.clone(),
+            expires_at,
+        };
+        self.answers().insert(address.to_owned(), answer);
+        Ok(found)
+    }
+
+    fn answers(&self) -> MutexGuard<'_, BTreeMap<String, Answer>> {
+        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Connects to the first of the targets that accepts, with a socket that closes with a reset.
+///
+/// Any other socket keeps its port for a minute after it has closed. Once half of the ports are used,
+/// Linux searches all of them in each `connect`.
+async fn connect_without_linger(targets: Vec<SocketAddr>) -> io::Result<TcpStream> {
+    let mut connected = Err(io::Error::other("the name has no IP address"));
+    for target in targets {
+        let attempt = async {
+            let socket = match target {
+                SocketAddr::V4(_) => TcpSocket::new_v4()?,
+                SocketAddr::V6(_) => TcpSocket::new_v6()?,
+            };
+            // This comes first, so that it also holds for an attempt that times out.
+            socket.set_zero_linger()?;
+            socket.connect(target).await
+        };
+        connected = attempt.await;
+        if connected.is_ok() {
+            break;
+        }
+    }
+    connected
 }
 
 /// Returns a socket with a random one of 256 loopback addresses.
@@ -166,4 +222,52 @@ fn tls_config(ca: &Path) -> anyhow::Result<ClientConfig> {
     // A real device cannot resume the session of another one.
     config.resumption = Resumption::disabled();
     Ok(config)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+    use std::net::TcpListener;
+
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    /// Each lookup of this fails at once, because it has no port.
+    const NAME: &str = "chat";
+
+    fn dialer_that_has_found(listener: &TcpListener) -> io::Result<Dialer> {
+        let dialer = Dialer::default().for_crowd();
+        let answer = Answer {
+            found: vec![listener.local_addr()?],
+            expires_at: Instant::now() + ANSWER_TTL,
+        };
+        dialer.answers().insert(NAME.to_owned(), answer);
+        Ok(dialer)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn crowd_looks_a_name_up_once_after_its_answer_has_expired() -> io::Result<()> {
+        let dialer = dialer_that_has_found(&TcpListener::bind("127.0.0.1:0")?)?;
+        assert!(dialer.resolve(NAME).await.is_ok());
+
+        tokio::time::advance(ANSWER_TTL).await;
+        assert!(dialer.resolve(NAME).await.is_err());
+        assert!(dialer.resolve(NAME).await.is_ok());
+        Ok(())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn cancelled_attempt_of_a_crowd_closes_with_a_reset() -> io::Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let dialer = dialer_that_has_found(&listener)?;
+        let mut attempt = Box::pin(dialer.dial(NAME, Protocol::Http1));
+        assert!(attempt.as_mut().now_or_never().is_none());
+        let (mut accepted, _) = listener.accept()?;
+
+        drop(attempt);
+        let read = accepted.read(&mut [0]).map_err(|error| error.kind());
+        assert_eq!(read, Err(io::ErrorKind::ConnectionReset));
+        Ok(())
+    }
 }
