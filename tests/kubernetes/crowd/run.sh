@@ -35,7 +35,7 @@ report() { head --lines "$(wc --lines <"$work/load.jsonl")" "$work/load.jsonl" |
 diagnose() {
     {
         report --compact-output ".[-$SECONDS_PRINTED:][] |
-            {elapsed_s, nodes, catching_up, attempts, rejected, sends_failed, ack_p99_ms: .ack.p99_ms, errors}"
+            {elapsed_s, nodes, catching_up, attempts, rejected, sends_failed, ack_p99_ms: .ack.p99_ms, generator_lag_ms, errors}"
         kubectl-carillon status chat --namespace $namespace
         kube logs --selector carillon.dev/member --container node --prefix --tail 20
     } >&2 || true
@@ -118,6 +118,7 @@ report --argjson began "$began_ms" 'map(select(.time_ms > $began)) | {
     sends: (map(.sends | length) | add),
     sends_failed: (map(.sends_failed) | add),
     slowest_ack_ms: ((map(.sends[].ack_us // 0) | max // 0) / 1000),
+    generator_lag_ms: (map(.generator_lag_ms) | max),
     fewest_connected: (map(.nodes[0].connected) | min),
     sent_away: (map(.nodes[0].sent_away) | add),
     lost: (map(.nodes[0].lost) | add),

@@ -25,6 +25,9 @@ pub struct Counts {
     pub sends: Vec<FinishedSend>,
     /// The scheduled time of the oldest unanswered send, since the Unix epoch.
     pub oldest_send_ms: Option<u64>,
+    /// The longest time by which a worker was late for a scheduled send. It delays all devices of
+    /// that worker, so their timeouts and latencies include it.
+    pub generator_lag_ms: u64,
     /// Why attempts, streams, frames and calls have failed.
     pub errors: BTreeMap<String, u64>,
 }
@@ -64,6 +67,10 @@ impl Counts {
         self.oldest_send_ms = Some(self.oldest_send_ms.unwrap_or(began_ms).min(began_ms));
     }
 
+    pub fn note_generator_lag(&mut self, lag: Duration) {
+        self.generator_lag_ms = self.generator_lag_ms.max(lag.as_millis() as u64);
+    }
+
     fn add(mut self, other: Self) -> Self {
         for (sum, node) in self.nodes.iter_mut().zip(other.nodes) {
             sum.connected += node.connected;
@@ -75,6 +82,7 @@ impl Counts {
         self.attempts += other.attempts;
         self.rejected += other.rejected;
         self.seen_offline += other.seen_offline;
+        self.generator_lag_ms = self.generator_lag_ms.max(other.generator_lag_ms);
         self.sends.extend(other.sends);
         if let Some(began_ms) = other.oldest_send_ms {
             self.note_unanswered(began_ms);
@@ -128,7 +136,7 @@ impl fmt::Display for Second {
         write!(
             f,
             "{:4.0} s: {} connected {connected:?}, {} attempts, {} rejected, {lost} lost, \
-             {} seen offline, {} sends failed, ack p50 {:.0} ms, p99 {:.0} ms",
+             {} seen offline, {} sends failed, ack p50 {:.0} ms, p99 {:.0} ms, lag {} ms",
             self.elapsed_s,
             connected.iter().sum::<u64>(),
             counts.attempts,
@@ -137,6 +145,7 @@ impl fmt::Display for Second {
             self.sends_failed,
             ack.p50_ms,
             ack.p99_ms,
+            counts.generator_lag_ms,
         )?;
         match counts.errors.iter().max_by_key(|(_, count)| **count) {
             Some((reason, count)) => write!(f, "; {count} × {reason}"),

@@ -96,6 +96,7 @@ impl Crowd {
         let mut ticks = interval(Duration::from_secs(self.workers as u64) / self.rate);
         loop {
             let began = ticks.tick().await;
+            self.counts.borrow_mut().note_generator_lag(began.elapsed());
             let sender = (0..PICKS_MAX).find_map(|_| {
                 let slot = &self.slots[rand::random_range(0..self.len())];
                 let node = slot.node.get().filter(|_| slot.probe.get().is_none())?;
