@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rand::seq::SliceRandom as _;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_local;
+use tokio::task::{spawn_local, yield_now};
 use tokio::time::{Instant, sleep};
 
 use super::device::{Crowd, Device};
@@ -32,6 +32,18 @@ impl Crowd {
             spawn_local(Device::new(self.clone(), user, turn).run());
         }
     }
+
+    /// Waits until this worker has time for another attempt. The wait counts as its lag.
+    ///
+    /// Real devices have a processor each, but these share a thread. If thousands began their TLS
+    /// handshakes together, each would exceed its time limit before the thread returns to it, and the
+    /// crowd would never connect again. A slow node does not extend this wait.
+    async fn wait_for_round(&self) {
+        let began = Instant::now();
+        let _place = self.round.acquire().await;
+        yield_now().await;
+        self.counts.borrow_mut().note_generator_lag(began.elapsed());
+    }
 }
 
 impl Device {
@@ -44,6 +56,7 @@ impl Device {
 
         let (mut index, mut failed, mut stays) = (0, 0, false);
         loop {
+            self.crowd.wait_for_round().await;
             let node = order[index % count];
             let began = Instant::now();
             self.crowd.counts.borrow_mut().attempts += 1;
@@ -118,6 +131,8 @@ impl Device {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
+
     use carillon_cli::arguments::Arguments;
     use carillon_proto::v1::{self, client_frame, server_frame::Frame};
     use clap::Parser as _;
@@ -127,8 +142,21 @@ mod tests {
     use tokio::task::LocalSet;
 
     use super::*;
+    use crate::crowd::device::ATTEMPTS_PER_ROUND_MAX;
     use crate::crowd::nodes::Nodes;
     use crate::{BenchCommand, Command};
+
+    fn crowd_at(web: SocketAddr) -> Rc<Crowd> {
+        let line =
+            format!("carillon bench crowd --devices 2 --endpoint 127.0.0.1:1 --web-endpoint {web}");
+        let parsed = Arguments::<Command>::parse_from(line.split(' '));
+        let Command::Bench(bench) = parsed.command;
+        let Some(BenchCommand::Crowd(arguments)) = bench.command else {
+            panic!("not the crowd");
+        };
+        let nodes = Nodes::new(&arguments, &parsed.cluster).expect("valid addresses");
+        Crowd::new(&arguments, nodes, 0)
+    }
 
     /// Reads a short frame with a mask of zero.
     async fn read(socket: &mut TcpStream) -> client_frame::Frame {
@@ -161,19 +189,35 @@ mod tests {
         (hello, socket)
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn other_tasks_run_between_the_attempts_of_a_crowd() {
+        const DEVICES: usize = 10 * ATTEMPTS_PER_ROUND_MAX;
+        // This node never answers, and must not keep the further devices from their attempts.
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let crowd = crowd_at(listener.local_addr().expect("an address"));
+        let tasks = LocalSet::new();
+        for _ in 0..DEVICES {
+            tasks.spawn_local(Device::new(crowd.clone(), 0, None).run());
+        }
+
+        let other_task = tasks.spawn_local(async move {
+            let mut attempts = 0;
+            for _ in 0..DEVICES {
+                let in_round = crowd.take_counts().attempts as usize;
+                assert!(in_round <= 2 * ATTEMPTS_PER_ROUND_MAX, "{in_round}");
+                attempts += in_round;
+                yield_now().await;
+            }
+            assert_eq!(attempts, DEVICES);
+        });
+        tasks.run_until(other_task).await.expect("no panic");
+    }
+
     #[tokio::test]
     async fn device_hands_over_and_counts_what_it_sees_when_a_node_sends_it_away() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let web = listener.local_addr().expect("an address");
-        let line =
-            format!("carillon bench crowd --devices 2 --endpoint 127.0.0.1:1 --web-endpoint {web}");
-        let parsed = Arguments::<Command>::parse_from(line.split(' '));
-        let Command::Bench(bench) = parsed.command;
-        let Some(BenchCommand::Crowd(arguments)) = bench.command else {
-            panic!("not the crowd");
-        };
-        let nodes = Nodes::new(&arguments, &parsed.cluster).expect("valid addresses");
-        let crowd = Crowd::new(&arguments, nodes, 0);
+        let crowd = crowd_at(web);
         let device = || Device::new(crowd.clone(), 0, None);
 
         let welcome = Frame::Welcome(v1::Welcome {

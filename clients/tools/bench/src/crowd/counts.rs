@@ -25,8 +25,8 @@ pub struct Counts {
     pub sends: Vec<FinishedSend>,
     /// The scheduled time of the oldest unanswered send, since the Unix epoch.
     pub oldest_send_ms: Option<u64>,
-    /// The longest time by which a worker was late for a scheduled send. It delays all devices of
-    /// that worker, so their timeouts and latencies include it.
+    /// The longest time by which a worker was late for a send or an attempt. The latencies
+    /// include it.
     pub generator_lag_ms: u64,
     /// Why attempts, streams, frames and calls have failed.
     pub errors: BTreeMap<String, u64>,

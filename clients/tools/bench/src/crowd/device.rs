@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::index;
-use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, interval};
 
 use super::CrowdArguments;
@@ -20,11 +20,15 @@ use super::nodes::{Nodes, SEND_LIMIT};
 
 /// Number of random devices that a probe tries in order to find a connected one.
 const PICKS_MAX: usize = 64;
+/// Number of attempts that a worker begins before its other tasks run again.
+pub const ATTEMPTS_PER_ROUND_MAX: usize = 32;
 
 /// The devices of one worker process. They all run on one thread.
 pub struct Crowd {
     pub nodes: Nodes,
     pub counts: RefCell<Counts>,
+    /// The places of the attempts that begin after the other tasks have run.
+    pub round: Semaphore,
     /// Whether the impatient devices obey delays, too.
     pub obeys: Cell<bool>,
     /// The share of the devices that ignore the delays that nodes ask for.
@@ -72,6 +76,7 @@ impl Crowd {
         Rc::new(Self {
             counts: RefCell::new(Counts::new(nodes.count())),
             nodes,
+            round: Semaphore::new(ATTEMPTS_PER_ROUND_MAX),
             obeys: Cell::new(arguments.impatient_after_signal),
             impatient_share: arguments.impatient_share,
             slots: users.clone().map(|_| Slot::default()).collect(),
