@@ -230,6 +230,17 @@ def archived_through_ms(channel: grpc.Channel) -> int:
     return max((archive.through_ms for archive in listed.log_archives), default=0)
 
 
+def archive_has_valid_key(channel: grpc.Channel) -> bool:
+    """Call this in `checking_keys`. Each store of a node reloads its key at a time of its own."""
+    try:
+        archived_through_ms(channel)
+    except grpc.RpcError as error:
+        if "InvalidAccessKeyId" not in error.details():
+            raise
+        return False
+    return True
+
+
 def test_rotated_key_is_used_without_a_restart(s3, secret, caller, channels):
     alice = caller("alice")
     wait_until(lambda: archived_through_ms(channels[0]), MOVE_SECONDS_MAX)
@@ -238,23 +249,24 @@ def test_rotated_key_is_used_without_a_restart(s3, secret, caller, channels):
     upload = chat.CreateUploadRequest(mime_type="image/png", size_bytes=len(FILE))
     wait_until(lambda: key_id in alice.CreateUpload(upload).upload_url)
     with s3.checking_keys():
+        wait_until(lambda: archive_has_valid_key(channels[0]))
         revoked_ms = time.time() * 1000
         alice.say(direct(alice.user, unique("bob")), "after the rotation")
         wait_until(lambda: archived_through_ms(channels[0]) > revoked_ms, MOVE_SECONDS_MAX)
 
 
-def test_rejected_key_is_reported_and_no_call_uses_it(s3, secret, caller, channels):
-    alice, operator = caller("alice"), admin_pb2_grpc.AdminStub(channels[0])
+def test_rejected_key_is_reported_and_no_call_uses_it(s3, secret, channels):
+    operator = admin_pb2_grpc.AdminStub(channels[0])
 
     def is_reported() -> bool:
         problems = operator.ListProblems(admin.ListProblemsRequest(), timeout=CALL_SECONDS_MAX).problems
         return any(ARCHIVE in problem.message and "rejects" in problem.message for problem in problems)
 
+    wait_until(lambda: archived_through_ms(channels[0]), MOVE_SECONDS_MAX)
     key = s3.create_key()
     mount(secret, s3, *key)
-    upload = chat.CreateUploadRequest(mime_type="image/png", size_bytes=len(FILE))
-    wait_until(lambda: key[0] in alice.CreateUpload(upload).upload_url)
     with s3.checking_keys():
+        wait_until(lambda: archive_has_valid_key(channels[0]))
         mount(secret, s3, "misspelt", "key")
         wait_until(is_reported, MOVE_SECONDS_MAX)
         assert archived_through_ms(channels[0])
