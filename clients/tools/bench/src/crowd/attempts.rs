@@ -38,9 +38,9 @@ impl Crowd {
     /// Real devices have a processor each, but these share a thread. If thousands began their TLS
     /// handshakes together, each would exceed its time limit before the thread returns to it, and the
     /// crowd would never connect again. A slow node does not extend this wait.
-    async fn wait_for_round(&self) {
+    async fn wait_for_batch(&self) {
         let began = Instant::now();
-        let _place = self.round.acquire().await;
+        let _place = self.batch.acquire().await;
         yield_now().await;
         self.counts.borrow_mut().note_generator_lag(began.elapsed());
     }
@@ -56,7 +56,7 @@ impl Device {
 
         let (mut index, mut failed, mut stays) = (0, 0, false);
         loop {
-            self.crowd.wait_for_round().await;
+            self.crowd.wait_for_batch().await;
             let node = order[index % count];
             let began = Instant::now();
             self.crowd.counts.borrow_mut().attempts += 1;
@@ -142,7 +142,7 @@ mod tests {
     use tokio::task::LocalSet;
 
     use super::*;
-    use crate::crowd::device::ATTEMPTS_PER_ROUND_MAX;
+    use crate::crowd::device::ATTEMPTS_PER_BATCH_MAX;
     use crate::crowd::nodes::Nodes;
     use crate::{BenchCommand, Command};
 
@@ -191,7 +191,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn other_tasks_run_between_the_attempts_of_a_crowd() {
-        const DEVICES: usize = 10 * ATTEMPTS_PER_ROUND_MAX;
+        const DEVICES: usize = 10 * ATTEMPTS_PER_BATCH_MAX;
         // This node never answers, and must not keep the further devices from their attempts.
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let crowd = crowd_at(listener.local_addr().expect("an address"));
@@ -203,14 +203,24 @@ mod tests {
         let other_task = tasks.spawn_local(async move {
             let mut attempts = 0;
             for _ in 0..DEVICES {
-                let in_round = crowd.take_counts().attempts as usize;
-                assert!(in_round <= 2 * ATTEMPTS_PER_ROUND_MAX, "{in_round}");
-                attempts += in_round;
+                let in_batch = crowd.take_counts().attempts as usize;
+                assert!(in_batch <= 2 * ATTEMPTS_PER_BATCH_MAX, "{in_batch}");
+                attempts += in_batch;
                 yield_now().await;
             }
             assert_eq!(attempts, DEVICES);
         });
         tasks.run_until(other_task).await.expect("no panic");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn time_that_an_attempt_waits_for_its_batch_counts_as_lag() {
+        const BUSY_MS: u64 = 700;
+        let crowd = crowd_at(([127, 0, 0, 1], 1).into());
+        let busy_thread = tokio::time::advance(Duration::from_millis(BUSY_MS));
+
+        tokio::join!(biased; crowd.wait_for_batch(), busy_thread);
+        assert_eq!(crowd.take_counts().generator_lag_ms, BUSY_MS);
     }
 
     #[tokio::test]

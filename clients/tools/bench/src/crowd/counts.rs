@@ -162,14 +162,17 @@ pub fn summary(seconds: &[Second]) -> String {
     for ack_us in sends.filter_map(|send| send.ack_us) {
         latencies.record(0, ack_us * 1_000);
     }
+    let lags_ms = seconds.iter().map(|second| second.counts.generator_lag_ms);
     format!(
-        "total: {} attempts, {} rejected, {} seen offline, {} of {} sends failed, ack p99 {:.0} ms",
+        "total: {} attempts, {} rejected, {} seen offline, {} of {} sends failed, \
+         ack p99 {:.0} ms, longest lag {} ms",
         sum(|second| second.counts.attempts),
         sum(|second| second.counts.rejected),
         sum(|second| second.counts.seen_offline),
         sum(|second| second.sends_failed),
         sum(|second| second.counts.sends.len() as u64),
         latencies.quantiles().p99_ms,
+        lags_ms.max().unwrap_or(0),
     )
 }
 

@@ -21,14 +21,14 @@ use super::nodes::{Nodes, SEND_LIMIT};
 /// Number of random devices that a probe tries in order to find a connected one.
 const PICKS_MAX: usize = 64;
 /// Number of attempts that a worker begins before its other tasks run again.
-pub const ATTEMPTS_PER_ROUND_MAX: usize = 32;
+pub const ATTEMPTS_PER_BATCH_MAX: usize = 32;
 
 /// The devices of one worker process. They all run on one thread.
 pub struct Crowd {
     pub nodes: Nodes,
     pub counts: RefCell<Counts>,
     /// The places of the attempts that begin after the other tasks have run.
-    pub round: Semaphore,
+    pub batch: Semaphore,
     /// Whether the impatient devices obey delays, too.
     pub obeys: Cell<bool>,
     /// The share of the devices that ignore the delays that nodes ask for.
@@ -76,7 +76,7 @@ impl Crowd {
         Rc::new(Self {
             counts: RefCell::new(Counts::new(nodes.count())),
             nodes,
-            round: Semaphore::new(ATTEMPTS_PER_ROUND_MAX),
+            batch: Semaphore::new(ATTEMPTS_PER_BATCH_MAX),
             obeys: Cell::new(arguments.impatient_after_signal),
             impatient_share: arguments.impatient_share,
             slots: users.clone().map(|_| Slot::default()).collect(),

@@ -127,7 +127,7 @@ impl Dialer {
     /// Returns the IP addresses of `host:port`, from a recent lookup if there is one.
     ///
     /// A lookup runs on another thread. A busy `LocalSet` gives the tasks that other threads wake
-    /// only one turn in 31, so with a lookup for each attempt they would wait for many seconds.
+    /// only one turn in 31, so attempts with a lookup each would wait behind all other tasks.
     async fn resolve(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
         let expires_at = Instant::now() + ANSWER_TTL;
         if let Some(answer) = self.answers().get_mut(address) {
@@ -254,6 +254,29 @@ mod tests {
         tokio::time::advance(ANSWER_TTL).await;
         assert!(dialer.resolve(NAME).await.is_err());
         assert!(dialer.resolve(NAME).await.is_ok());
+        Ok(())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn crowd_needs_no_second_lookup_for_a_name_that_it_has_found() -> io::Result<()> {
+        let dialer = Dialer::default().for_crowd();
+        let found = dialer.resolve("localhost:1").await?;
+
+        // A lookup would wait for another thread.
+        let again = dialer.resolve("localhost:1").now_or_never();
+        assert_eq!(again.transpose()?, Some(found));
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn crowd_tries_each_address_of_a_name() -> io::Result<()> {
+        let open = TcpListener::bind("127.0.0.1:0")?;
+        let refusing = TcpSocket::new_v4()?;
+        refusing.bind(([127, 0, 0, 1], 0).into())?;
+
+        let targets = vec![refusing.local_addr()?, open.local_addr()?];
+        let socket = connect_without_linger(targets).await?;
+        assert_eq!(socket.peer_addr()?, open.local_addr()?);
         Ok(())
     }
 
