@@ -28,6 +28,8 @@ use super::backup::{
 use super::erasure::deadline::wait_for_pass;
 use super::tiers::{self, OFFLOAD_LIMIT, admin, api, wait_offloaded};
 
+/// The address of an archive in a [`Bucket`].
+const STORE: &str = "s3://chat/archive";
 /// Time limit until a change is in the archive.
 pub(super) const ARCHIVE_LIMIT: Duration = Duration::from_secs(30);
 /// In virtual time, a client without pauses would send thousands of messages a second.
@@ -236,7 +238,6 @@ async fn point_in_time_recovery() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_base_backup_keeps_the_files_that_it_has_copied() -> Result<()> {
-    const STORE: &str = "s3://chat/archive";
     let bucket = Bucket::start_at("127.0.0.1:0", Duration::from_millis(300)).await?;
     let mut cluster = Cluster::start(ClusterOptions {
         env: bucket.environment(),
@@ -272,6 +273,60 @@ async fn interrupted_base_backup_keeps_the_files_that_it_has_copied() -> Result<
         copied.iter().all(|name| all.contains(name)),
         "{copied:?} are not in {all:?}"
     );
+    Ok(())
+}
+
+/// Starts one node that archives to the bucket, and waits until the archive can be restored.
+async fn start_archiving_to(bucket: &Bucket) -> Result<Cluster> {
+    let mut options = chain::one_node(ClusterOptions::default());
+    options.env = bucket.environment();
+    options.extra_config += &format!("\n[log_archive]\nstore = \"{STORE}\"\ninterval = \"2s\"\n");
+    let cluster = Cluster::start(options).await?;
+    archived_in(&admin(&cluster)?, STORE, 0, ARCHIVE_LIMIT).await?;
+    Ok(cluster)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn base_backup_follows_a_checkpoint_that_no_list_shows_yet() -> Result<()> {
+    let bucket = Bucket::start().await?;
+    bucket.return_stale_lists();
+
+    // The first base backup begins just after the first checkpoint, like one after a gap.
+    start_archiving_to(&bucket).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn base_backup_follows_a_gap_whose_checkpoint_was_not_acknowledged() -> Result<()> {
+    const CHECKPOINT: &str = "checkpoint.json";
+    let bucket = Bucket::start().await?;
+    let cluster = start_archiving_to(&bucket).await?;
+    let last_checkpoint = || {
+        let mut names = bucket.objects("archive/").into_keys();
+        let last = names.rfind(|name| name.ends_with(CHECKPOINT));
+        last.context("the store has no checkpoint")
+    };
+
+    // After a failure the node reads its last checkpoint again. A damaged one leaves a gap.
+    bucket.deny(Some(CHECKPOINT));
+    create_groups(&cluster).await?;
+    cluster
+        .wait_problem(|problem| problem.message.contains(CHECKPOINT))
+        .await?;
+    let damaged = last_checkpoint()?;
+    bucket.put(&damaged, b"damaged".to_vec());
+
+    // The store gets the checkpoint that records the gap, but the node sees an error.
+    let gap_ms = now_ms();
+    bucket.lose_acknowledgements(Some(CHECKPOINT));
+    bucket.deny(None);
+    eventually(ARCHIVE_LIMIT, async || {
+        ensure!(last_checkpoint()? != damaged, "no checkpoint follows");
+        Ok(())
+    })
+    .await?;
+    bucket.lose_acknowledgements(None);
+
+    archived_in(&admin(&cluster)?, STORE, gap_ms, ARCHIVE_LIMIT).await?;
     Ok(())
 }
 

@@ -29,7 +29,7 @@ pub const BUCKET: &str = "chat";
 const PAGE: usize = 50;
 /// Maximum delay of a late answer.
 const DELAY_MAX: Duration = Duration::from_millis(300);
-/// Age of the state that lists return while the store fails.
+/// Age of the state that stale lists return.
 const LISTS_BEHIND: Duration = Duration::from_millis(500);
 /// Percentage of requests that are throttled.
 const THROTTLED: u32 = 8;
@@ -56,6 +56,10 @@ struct Inner {
     ignores_conditions: Mutex<bool>,
     /// Requests for objects whose names have this part are denied.
     denied: Mutex<Option<&'static str>>,
+    /// Writes of objects whose names have this part are executed, but answered with an error.
+    unacknowledged: Mutex<Option<&'static str>>,
+    /// Whether lists are stale even while the store does not fail.
+    has_stale_lists: Mutex<bool>,
     /// Delay of every answer.
     delay: Duration,
     traffic: Mutex<Traffic>,
@@ -111,6 +115,8 @@ impl Bucket {
             faults: Mutex::default(),
             ignores_conditions: Mutex::default(),
             denied: Mutex::default(),
+            unacknowledged: Mutex::default(),
+            has_stale_lists: Mutex::default(),
             delay,
             traffic: Mutex::default(),
         });
@@ -178,6 +184,17 @@ impl Bucket {
     /// Denies the access to the objects whose names have this part, as a narrow policy does.
     pub fn deny(&self, part: Option<&'static str>) {
         *lock(&self.state.denied) = part;
+    }
+
+    /// Executes the writes of the objects whose names have this part, but answers them with an error
+    /// that no client retries.
+    pub fn lose_acknowledgements(&self, part: Option<&'static str>) {
+        *lock(&self.state.unacknowledged) = part;
+    }
+
+    /// Makes all lists stale, without any other fault.
+    pub fn return_stale_lists(&self) {
+        *lock(&self.state.has_stale_lists) = true;
     }
 
     /// Stops the faults.
@@ -305,9 +322,10 @@ impl Inner {
         let of = |name: &str| query.get(name).cloned().unwrap_or_default();
         let (prefix, delimiter) = (of("prefix"), of("delimiter"));
         let after = of("continuation-token").max(of("start-after"));
-        let at = match *lock(&self.faults) {
-            Some(_) => SystemTime::now() - LISTS_BEHIND,
-            None => SystemTime::now(),
+        let at = if lock(&self.faults).is_some() || *lock(&self.has_stale_lists) {
+            SystemTime::now() - LISTS_BEHIND
+        } else {
+            SystemTime::now()
         };
         let mut items: BTreeMap<String, Option<(SystemTime, usize)>> = BTreeMap::new();
         for (key, object) in lock(&self.objects).iter() {
@@ -405,6 +423,8 @@ async fn answer(State(state): State<Arc<Inner>>, request: Request) -> Response {
         .collect();
     let range = head.headers.get(header::RANGE);
     let range = range.and_then(|range| range.to_str().ok());
+    let is_unacknowledged = head.method == Method::PUT
+        && lock(&state.unacknowledged).is_some_and(|part| key.contains(part));
     let response = match head.method {
         Method::PUT => match head.headers.get("x-amz-copy-source") {
             Some(source) => state.copy(source.to_str().unwrap_or_default(), key),
@@ -434,6 +454,7 @@ async fn answer(State(state): State<Arc<Inner>>, request: Request) -> Response {
     match fault {
         Some(Fault::Lost) => respond(StatusCode::INTERNAL_SERVER_ERROR, "InternalError".into()),
         Some(Fault::Torn) => torn(response).await,
+        _ if is_unacknowledged => respond(StatusCode::BAD_REQUEST, "RequestTimeout".into()),
         _ => response,
     }
 }

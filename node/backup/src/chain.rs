@@ -32,6 +32,8 @@ const GROUP_CHECKPOINTS: u64 = 1_000;
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// Maximum number of checkpoints that are read at the same time.
 const READS_CONCURRENT_MAX: usize = 16;
+/// Maximum number of checkpoints that are found after the last one of a stale listing.
+const UNLISTED_MAX: usize = 100;
 
 /// The name of a checkpoint in the store. The order of ids is that of the chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -367,18 +369,40 @@ impl BackupStore {
     ) -> anyhow::Result<Option<CheckpointId>> {
         ids.sort_unstable();
         while let Some(id) = ids.pop() {
-            let path = self.checkpoint_path(cluster, id, CHECKPOINT);
-            match self.store.head(&path).await {
-                Ok(_) => return Ok(Some(id)),
-                Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(error).with_context(|| format!("cannot read {path}")),
+            if self.has_checkpoint(cluster, id).await? {
+                return Ok(Some(id));
             }
         }
         Ok(None)
     }
 
+    async fn has_checkpoint(&self, cluster: &str, id: CheckpointId) -> anyhow::Result<bool> {
+        let path = self.checkpoint_path(cluster, id, CHECKPOINT);
+        match self.store.head(&path).await {
+            Ok(_) => Ok(true),
+            Err(object_store::Error::NotFound { .. }) => Ok(false),
+            Err(error) => Err(error).with_context(|| format!("cannot read {path}")),
+        }
+    }
+
     /// The number of the last numbered checkpoint, or 0.
     async fn last_number(&self, cluster: &str) -> anyhow::Result<u64> {
+        // A listing may lack the newest files, so ask for the next checkpoints by name. Otherwise a
+        // base backup could name the checkpoint before a gap, and a failover could end too early.
+        let listed = self.last_listed_number(cluster).await?;
+        let mut last = listed;
+        for next in (listed..=u64::MAX).skip(1).take(UNLISTED_MAX) {
+            let id = CheckpointId::Numbered(next);
+            if !self.has_checkpoint(cluster, id).await? {
+                break;
+            }
+            last = next;
+        }
+        Ok(last)
+    }
+
+    /// The number of the last numbered checkpoint that a listing shows, or 0.
+    async fn last_listed_number(&self, cluster: &str) -> anyhow::Result<u64> {
         for group in self.directories(&[cluster, LOG, CHAIN]).await?.iter().rev() {
             let names = self.directories(&[cluster, LOG, CHAIN, group]).await?;
             let numbers = names.iter().filter_map(|name| name.parse().ok());

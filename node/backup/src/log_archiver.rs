@@ -246,11 +246,14 @@ impl LogArchiver {
         // An idle cluster writes few checkpoints. But it writes one if the clock was set back.
         let is_last_recent = (0..IDLE_MS).contains(&(at_ms - last.at_ms));
         if !differs_only_in_time(&checkpoint, last) || !is_last_recent {
+            // Request the check first: the store may keep a checkpoint whose write reports an error.
+            if has_gap {
+                (self.checked_at, self.chain_checked_at) = (None, None);
+            }
             self.append(&backup_store, checkpoint).await?;
             tracing::debug!(number, at_ms, paused = ?pause, "archive checkpoint written");
             if has_gap {
                 tracing::info!("archive has a gap; starting a new base backup");
-                (self.checked_at, self.chain_checked_at) = (None, None);
             }
         }
         self.current_ms = Some(at_ms);
