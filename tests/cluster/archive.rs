@@ -29,7 +29,7 @@ use super::erasure::deadline::wait_for_pass;
 use super::tiers::{self, OFFLOAD_LIMIT, admin, api, wait_offloaded};
 
 /// The address of an archive in a [`Bucket`].
-const STORE: &str = "s3://chat/archive";
+pub(super) const BUCKET_ARCHIVE: &str = "s3://chat/archive";
 /// Time limit until a change is in the archive.
 pub(super) const ARCHIVE_LIMIT: Duration = Duration::from_secs(30);
 /// In virtual time, a client without pauses would send thousands of messages a second.
@@ -246,7 +246,10 @@ async fn interrupted_base_backup_keeps_the_files_that_it_has_copied() -> Result<
     .await?;
     create_groups(&cluster).await?;
     let env = &mut cluster.options_of(1).env;
-    env.insert("CARILLON_NODE__LOG_ARCHIVE__STORE".into(), STORE.into());
+    env.insert(
+        "CARILLON_NODE__LOG_ARCHIVE__STORE".into(),
+        BUCKET_ARCHIVE.into(),
+    );
     cluster.kill_and_restart_all().await?;
 
     let chunks = || {
@@ -280,9 +283,10 @@ async fn interrupted_base_backup_keeps_the_files_that_it_has_copied() -> Result<
 async fn start_archiving_to(bucket: &Bucket) -> Result<Cluster> {
     let mut options = chain::one_node(ClusterOptions::default());
     options.env = bucket.environment();
-    options.extra_config += &format!("\n[log_archive]\nstore = \"{STORE}\"\ninterval = \"2s\"\n");
+    options.extra_config +=
+        &format!("\n[log_archive]\nstore = \"{BUCKET_ARCHIVE}\"\ninterval = \"2s\"\n");
     let cluster = Cluster::start(options).await?;
-    archived_in(&admin(&cluster)?, STORE, 0, ARCHIVE_LIMIT).await?;
+    archived_in(&admin(&cluster)?, BUCKET_ARCHIVE, 0, ARCHIVE_LIMIT).await?;
     Ok(cluster)
 }
 
@@ -326,7 +330,7 @@ async fn base_backup_follows_a_gap_whose_checkpoint_was_not_acknowledged() -> Re
     .await?;
     bucket.lose_acknowledgements(None);
 
-    archived_in(&admin(&cluster)?, STORE, gap_ms, ARCHIVE_LIMIT).await?;
+    archived_in(&admin(&cluster)?, BUCKET_ARCHIVE, gap_ms, ARCHIVE_LIMIT).await?;
     Ok(())
 }
 

@@ -28,7 +28,7 @@ use carillon_tests::verify::verify_again;
 use self::features::FeatureLoad;
 use self::plan::Plan;
 use self::round::Injector;
-use super::archive::{archived_in, now_ms};
+use super::archive::{BUCKET_ARCHIVE, archived_in, now_ms};
 use super::repairs::PLANTED_BUG;
 use super::standby::claims::{check_no_write_until_replaced, check_replaced};
 use super::standby::{has, promote_standby};
@@ -42,7 +42,6 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(120);
 /// Size of a small disk. The node reserves two log segments and a sixteenth of the disk: 48 MiB.
 const DISK_BYTES: u64 = 512 << 20;
 const BACKUPS: &str = "s3://chat/backups";
-const ARCHIVE: &str = "s3://chat/archive";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_survives_random_combinations_of_faults() -> Result<()> {
@@ -98,7 +97,7 @@ fn options(plan: &Plan, bucket: &Bucket) -> ClusterOptions {
     options.extra_config += &storage("cold");
     if plan.has_standby {
         options.extra_config +=
-            &format!("\n[log_archive]\nstore = \"{ARCHIVE}\"\ninterval = \"2s\"\n");
+            &format!("\n[log_archive]\nstore = \"{BUCKET_ARCHIVE}\"\ninterval = \"2s\"\n");
     }
     if plan.has_small_disks {
         let small = |node| SmallDisk {
@@ -162,7 +161,7 @@ async fn run(mut scenario: Scenario, plan: &Plan) -> Result<()> {
 }
 
 fn start_standby(bucket: &Bucket) -> Result<Cluster> {
-    let restore = format!("\n[restore]\nstore = \"{ARCHIVE}\"\nstandby = true\n");
+    let restore = format!("\n[restore]\nstore = \"{BUCKET_ARCHIVE}\"\nstandby = true\n");
     let mut env = bucket.environment();
     // The archive must not have a skipped entry.
     env.insert(FAILPOINTS.to_owned(), PLANTED_BUG.to_owned());
@@ -190,7 +189,7 @@ async fn fail_over(
     features: &FeatureLoad,
 ) -> Result<()> {
     // A fault may have ended a base backup just now, and the source repeats it only after 30 s.
-    let archived = archived_in(&admin(&cluster)?, ARCHIVE, now_ms(), SETTLE_LIMIT).await;
+    let archived = archived_in(&admin(&cluster)?, BUCKET_ARCHIVE, now_ms(), SETTLE_LIMIT).await;
     let archived_ms = archived.inspect_err(|_| cluster.print_logs())?;
     has(&admin(standby)?, archived_ms).await?;
     if !plan.has_mistaken_failover {

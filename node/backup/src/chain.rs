@@ -32,7 +32,8 @@ const GROUP_CHECKPOINTS: u64 = 1_000;
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// Maximum number of checkpoints that are read at the same time.
 const READS_CONCURRENT_MAX: usize = 16;
-/// Maximum number of checkpoints that are found after the last one of a stale listing.
+/// Maximum number of checkpoints that are found after the last one of a stale listing. The search
+/// then ends without an error, because an archiver may write faster than a slow reader asks.
 const UNLISTED_MAX: usize = 100;
 
 /// The name of a checkpoint in the store. The order of ids is that of the chain.

@@ -394,7 +394,20 @@ impl BaseCheck {
             base_backup::end_needless(&self.context);
             return Ok(());
         }
-        create_base_backup(&self.context, &self.config, &store, &self.cluster).await
+
+        let (name, manifest) =
+            base_backup::make_or_continue(&self.context, &self.config, &store, &self.cluster)
+                .await?;
+        // A backup from before the last gap opens no recovery window, so it must not count as a
+        // success, or replace older backups. It may name a later checkpoint than `self.last`.
+        let number = manifest.checkpoint.as_ref().map_or(0, |link| link.number);
+        let complete_since = self.last.complete_since_number;
+        ensure!(
+            number >= complete_since,
+            "base backup {name} follows checkpoint {number}, but the archive is complete only \
+             since checkpoint {complete_since}; check that the store returns its newest files"
+        );
+        self.delete_expired_backups(&store, &name, &manifest).await
     }
 
     /// Whether a recent base backup has all its files, and the archive continues from it without a gap.
@@ -431,6 +444,46 @@ impl BaseCheck {
             self.lost_number.fetch_max(number, Ordering::Relaxed);
         }
         Ok(false)
+    }
+
+    /// Deletes the backups that no retained point in time needs, now that a new one is complete.
+    async fn delete_expired_backups(
+        &self,
+        store: &BackupStore,
+        new_name: &str,
+        new_manifest: &Manifest,
+    ) -> anyhow::Result<()> {
+        let cluster = &self.cluster;
+
+        // A running copy of the cluster's disks may need the old backups. The new backup is complete,
+        // so this is no failure.
+        if let Err(error) = store.check_deletion(&self.context).await {
+            tracing::warn!(%error, "expired backups stay in the archive until the next base backup");
+            return Ok(());
+        }
+        let done = store.completed_backups(cluster).await?;
+        let undamaged = store.undamaged(cluster).await?;
+        let is_undamaged = |name: &str| undamaged.iter().any(|(other, _)| other == name);
+        let old = expired_backups(done.clone(), is_undamaged, ago(self.config.retention).0);
+
+        // Delete only if a verified backup remains. If none would, verify the new one. That costs one
+        // complete read of a backup for each `retention`.
+        let mut is_safe = old.is_empty();
+        for (name, _) in done.iter().filter(|(name, _)| !old.contains(name)) {
+            let verification = store.verification(cluster, name).await?;
+            is_safe |= matches!(verification, Verification::Intact { .. });
+        }
+        if !is_safe {
+            store.ensure_intact(new_manifest, new_name).await?;
+        }
+
+        let deleted = store.delete(cluster, &old).await?;
+        tracing::info!(
+            backups = old.len(),
+            files = deleted.files,
+            "deleted expired backups from the archive"
+        );
+        Ok(())
     }
 }
 
@@ -529,47 +582,6 @@ fn next_checkpoint(
         files: archived.into_iter().flat_map(|part| part.files).collect(),
         ..Checkpoint::default()
     }
-}
-
-/// Creates a base backup, and deletes those that no retained point in time needs.
-async fn create_base_backup(
-    context: &NodeContext,
-    config: &LogArchiveConfig,
-    backup_store: &BackupStore,
-    cluster: &str,
-) -> anyhow::Result<()> {
-    let (name, manifest) =
-        base_backup::make_or_continue(context, config, backup_store, cluster).await?;
-
-    // A running copy of the cluster's disks may need the old backups. The new backup is complete,
-    // so this is no failure.
-    if let Err(error) = backup_store.check_deletion(context).await {
-        tracing::warn!(%error, "expired backups stay in the archive until the next base backup");
-        return Ok(());
-    }
-    let done = backup_store.completed_backups(cluster).await?;
-    let undamaged = backup_store.undamaged(cluster).await?;
-    let is_undamaged = |name: &str| undamaged.iter().any(|(other, _)| other == name);
-    let old = expired_backups(done.clone(), is_undamaged, ago(config.retention).0);
-
-    // Delete only if a verified backup remains. If none would, verify the new one. That costs one
-    // complete read of a backup for each `retention`.
-    let mut is_safe = old.is_empty();
-    for (name, _) in done.iter().filter(|(name, _)| !old.contains(name)) {
-        let verification = backup_store.verification(cluster, name).await?;
-        is_safe |= matches!(verification, Verification::Intact { .. });
-    }
-    if !is_safe {
-        backup_store.ensure_intact(&manifest, &name).await?;
-    }
-
-    let deleted = backup_store.delete(cluster, &old).await?;
-    tracing::info!(
-        backups = old.len(),
-        files = deleted.files,
-        "deleted expired backups from the archive"
-    );
-    Ok(())
 }
 
 /// The automatic backups that no point in time from `from_ms` on needs. `done` is ordered by age,
