@@ -1,6 +1,8 @@
 # Sourced by the runners of tests, after scripts/environment.sh. Defines the functions that start the
 # test bed and an object store, and removes both when the runner exits. KEEP=1 keeps the test bed.
 bed=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)/cluster
+# Shorter than the life of a Pod.
+POD_LOGS_INTERVAL_SECONDS=2
 work=$(mktemp -d)
 started=
 # The PIDs of servers that stop with the tests.
@@ -52,6 +54,20 @@ start_bed() {
     "$bed/up"
     KUBECONFIG=$CARILLON_CACHE/kubernetes/run/admin.kubeconfig
     export KUBECONFIG CARILLON_BED=$bed
+    keep_pod_logs "$CARILLON_CACHE/kubernetes/run" &>/dev/null &
+    servers+=($!)
+}
+
+# Links the logs of all Pods into DIRECTORY/pod-logs, until it is killed or the runner is gone. A kubelet
+# deletes the logs of a replaced Pod, which are the ones that explain a failed rollout.
+# Usage: keep_pod_logs DIRECTORY
+keep_pod_logs() {
+    mkdir "$1/pod-logs"
+    while kill -0 $$; do
+        # A Pod may go away during the copy.
+        cp --archive --link --no-clobber "$1"/node*/log-pods/. "$1/pod-logs" || true
+        sleep $POD_LOGS_INTERVAL_SECONDS
+    done
 }
 
 # Starts an S3-compatible object store (moto) with the bucket `chat`. Usage: serve_s3 URL [OPTION]...
