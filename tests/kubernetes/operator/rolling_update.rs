@@ -62,8 +62,9 @@ pub fn second_image() -> anyhow::Result<String> {
 async fn upgrade_can_be_paused_resumed_and_rolled_back() -> anyhow::Result<()> {
     let test = "an upgrade";
     Test::new(test, json!({"service": per_member()}), Kind::Planned)
-        .long(3)
-        // Twenty messages a second, so that some are in flight at each restart.
+        // Twenty messages a second, so that some are in flight at each restart. That is more than
+        // twice the usual load, so the three members take the room of six.
+        .long(6)
         .with_load(|load| load.send_interval = Duration::from_millis(500))
         .run(async |trial| {
             let chat = &trial.chat;

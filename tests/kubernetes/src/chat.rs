@@ -432,7 +432,7 @@ impl Test {
         }
     }
 
-    /// The test takes minutes, and has up to this many members.
+    /// The test takes minutes, and needs the room of this many members with the usual load.
     #[must_use]
     pub fn long(self, members: u32) -> Self {
         Self {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::{RwLock, RwLockReadGuard, Semaphore, SemaphorePermit};
 
-/// Maximum number of members of all running tests. This many keep two cores busy.
+/// Maximum number of members of all running tests. This many keep two cores busy with the usual load.
 const MEMBERS_MAX: usize = 13;
 /// Time in which the harness has started all tests. It has no event for that.
 const START_TIME: Duration = Duration::from_millis(500);
